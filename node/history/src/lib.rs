@@ -9,24 +9,28 @@
 //! | [`mod@format`] | their bytes |
 //! | [`catalog`] | commits and replacements, which say what counts |
 //! | [`reader`] | cached reads for queries |
-//! | [`jobs`] | compaction, retention, rebuild, forget, verify, backup |
-//! | [`legacy`] | all that only the stores of earlier releases need |
+//! | [`jobs`] | compaction, retention, rebuild, forget, verify |
+//! | [`convert`] | brings older formats to the current one |
+//! | [`transfer`] | backups and moves |
 //!
 //! Also owns the small state beside the events: cursors of destinations, rules, the settings of owners, notes, goals, shared links, sign-outs, and what regions exchange.
 //! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
 #![forbid(unsafe_code)]
 
 pub mod catalog;
+pub mod convert;
 pub mod day;
+pub mod erasures;
 pub mod export;
 pub mod format;
 pub mod jobs;
-pub mod legacy;
 pub mod reader;
 pub mod regions;
+pub mod retention;
 pub mod rules;
 pub mod settings;
 pub mod sign_outs;
 pub mod site_records;
 pub mod store;
 pub mod ties;
+pub mod transfer;

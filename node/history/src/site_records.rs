@@ -69,7 +69,7 @@ impl SiteRecord for Goal {
     }
 
     fn for_site(self, site: &str) -> Self {
-        // 0.5.0 drops the steps when it decodes a goal, and must arrive at the same id.
+        // The id leaves out the steps, so that a goal keeps it when they change.
         let content = Self { id: String::new(), site: site.to_owned(), steps: None, ..self };
         Self { id: hash(&content.encode_to_vec()), steps: self.steps, ..content }
     }
@@ -89,7 +89,7 @@ impl SiteRecord for SharedLink {
     }
 
     fn for_site(self, site: &str) -> Self {
-        // 0.4.0 drops the maker when it decodes a link, and must arrive at the same id.
+        // The ids of stored links do not cover their makers.
         let content = Self { id: String::new(), site: site.to_owned(), maker: String::new(), ..self };
         Self { id: hash(&content.encode_to_vec()), maker: self.maker, ..content }
     }

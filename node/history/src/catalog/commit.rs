@@ -5,6 +5,7 @@
 //!
 //! Invariant: a number of a bucket identifies one commit for ever, and all members read the same.
 
+use super::day::LAST_UNNUMBERED_FORMAT;
 use crate::format::packed::PackedCoverage;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
 use crate::format::table::is_table;
@@ -100,7 +101,7 @@ impl CommitRecord {
         &self.message
     }
 
-    /// Returns the segment that queries read: the table, or five-minute rows in an old store.
+    /// Returns the segment that queries read: the table, or five-minute rows until the day is converted.
     pub const fn queried(&self) -> Option<&v1::Segment> {
         self.message.rollup.as_ref()
     }
@@ -115,9 +116,14 @@ impl CommitRecord {
         Some(v1::Segment { size_bytes, rows, checksum, footer_bytes, footer_checksum, ..table })
     }
 
-    /// Returns the segment with the raw events: the same table, or a raw segment in an old store.
+    /// Returns the segment with the raw events: the same table, once the day is converted.
     pub const fn raw(&self) -> Option<&v1::Segment> {
         self.message.raw.as_ref()
+    }
+
+    /// Returns the format of a day that has only this commit, once that is a table.
+    pub(crate) const fn format(&self) -> u32 {
+        if self.message.format == 0 { LAST_UNNUMBERED_FORMAT } else { self.message.format }
     }
 
     /// Returns both segments.
@@ -223,8 +229,7 @@ pub async fn commit(store: &Store, number: u64, message: &v1::Commit) -> Result<
     };
     let ours = CommitRecord::new(number, message.clone()).map_err(at)?;
     let path = ours.path().to_string();
-    let record = record::encode_with(RecordKind::Commit, message, message.rollup.iter());
-    match store.create(&path, record).await? {
+    match store.create(&path, record::encode(RecordKind::Commit, message)).await? {
         CreateOutcome::Created => Ok(CommitOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = CommitRecord::decode(ours.bucket, number, &bytes).map_err(|fault| fault.at(path))?;

@@ -15,7 +15,6 @@ use crate::catalog::commit::CommitRecord;
 use crate::catalog::known_records::KnownRecords;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
-use crate::format::table::is_table;
 use crate::store::paths::ObjectPath;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -239,14 +238,6 @@ impl History {
         let numbers = self.replacements.faults.keys().chain(self.replacements.known.keys().next_back());
         paths.extend(numbers.map(|&number| ObjectPath::Replacement { number }.to_string()));
         paths
-    }
-
-    /// Returns whether a commit or replacement names a table or a cold table.
-    pub fn has_tables(&self) -> bool {
-        self.days.values().rev().any(|day| {
-            matches!(day.form(), DayForm::Compacted { .. } | DayForm::Cold { .. })
-                || day.segments().any(is_table)
-        })
     }
 
     /// Returns the replacements whose days all had later ones by this time.

@@ -14,8 +14,6 @@ mod error;
 mod history;
 pub mod known_records;
 pub mod part;
-#[cfg(feature = "test-util")]
-pub mod receipts;
 mod refresh;
 pub mod replacement;
 mod settings;
@@ -24,6 +22,7 @@ pub mod usage;
 pub use coverage::{CoverageError, DAY_COVERAGES};
 pub use damage::{Damage, DamageScope, HistoryFault};
 pub use day::{BucketHistory, DayDivision, DayForm, DayHistory, DayRecord, DayReplacement, ZoneDivision};
+pub(crate) use day::{FORMAT_WITHOUT_LIMIT, LAST_UNNUMBERED_FORMAT};
 pub use error::CatalogError;
 pub use history::{History, KnownSites};
 pub use settings::{CatalogSettings, RefreshScope};

@@ -1,11 +1,12 @@
 //! Parts: cold tables whose entry in the catalog names their sites and times, so that a query opens only its own.
 //!
 //! An entry has a hash of each site. A range of names would be shorter, but it could not keep a small site apart from a large neighbour in the
-//! alphabet. Entries of earlier releases have no such index, and may have any site at any time.
+//! alphabet. Until its conversion, an entry may lack this index, and then has any site at any time.
 //!
 //! The hash also puts each site into one of sixteen *lanes*. Parts of different lanes share no site, so different nodes can merge them.
 
-use crate::reader::archive::flush_name;
+use crate::format::table::FlushId;
+use crate::store::paths::{BucketSegment, ObjectPath};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use tidemark_model::data::canonical::site_name;
@@ -88,4 +89,18 @@ pub fn time_range(segment: &v1::Segment) -> Range<EventTime> {
     let stated = bucket(segment.first_bucket_s).zip(bucket(segment.last_bucket_s));
     let buckets = stated.or_else(|| flush_name(segment).map(|name| (name.bucket, name.bucket)));
     buckets.map_or(EventTime::EPOCH..EventTime::MAX, |(first, last)| first.time()..last.end())
+}
+
+/// Returns the name that a flush gave to its events. Compaction keeps it.
+pub(crate) fn flush_name(raw: &v1::Segment) -> Option<BucketSegment> {
+    let path = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
+    match path.parse() {
+        Ok(ObjectPath::Raw(name)) => Some(name),
+        _ => None,
+    }
+}
+
+/// Returns the identity that the flush has within its table.
+pub(crate) fn flush_id(raw: &v1::Segment) -> Option<FlushId> {
+    flush_name(raw).map(|name| (name.bucket, name.attempt))
 }

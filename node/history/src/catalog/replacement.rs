@@ -174,8 +174,7 @@ pub async fn replace(
     let ours = ReplacementRecord::new(number, message.clone())
         .map_err(|fault| fault.at(format_args!("replacement {number}")))?;
     let path = ours.path().to_string();
-    let segments = message.days.iter().flat_map(named_segments);
-    match store.create(&path, record::encode_with(RecordKind::Replacement, message, segments)).await? {
+    match store.create(&path, record::encode(RecordKind::Replacement, message)).await? {
         CreateOutcome::Created => Ok(ReplaceOutcome::Committed(Arc::new(ours))),
         CreateOutcome::Taken(bytes) => {
             let theirs = ReplacementRecord::decode(number, &bytes).map_err(|fault| fault.at(path))?;

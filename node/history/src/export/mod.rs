@@ -11,57 +11,21 @@
 
 mod destination;
 
+pub use crate::store::paths::{DestinationName, DestinationNameError};
 pub use destination::{Destination, Exporter, ExporterParts, Observer, Step};
 
+use crate::catalog::part::flush_name;
 use crate::catalog::{DayHistory, History};
 use crate::day::DayStart;
-use crate::reader::archive::flush_name;
 use crate::store::paths::{BucketSegment, DESTINATIONS, ObjectPath};
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::str::FromStr;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
 /// Content of every marker.
 pub(crate) const MARKER: &[u8] = b"handed on\n";
-
-/// Name of a destination. It is a part of paths.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DestinationName(String);
-
-/// Text that cannot be the name of a destination.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a name of a destination: use 1 to 40 letters, digits, - and _")]
-pub struct DestinationNameError(String);
-
-impl DestinationName {
-    /// Returns the name as text.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl FromStr for DestinationName {
-    type Err = DestinationNameError;
-
-    fn from_str(text: &str) -> Result<Self, DestinationNameError> {
-        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        if (1..=40).contains(&text.len()) && text.bytes().all(allowed) {
-            Ok(Self(text.to_owned()))
-        } else {
-            Err(DestinationNameError(text.to_owned()))
-        }
-    }
-}
-
-impl fmt::Display for DestinationName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// Events of one flush that history references.
 #[derive(Clone, Debug, PartialEq)]
@@ -163,22 +127,6 @@ pub async fn mark(
     let marker = ObjectPath::Exported { destination: destination.clone(), segment: segment.clone(), events };
     // Whoever created the marker, it says the same.
     store.create(&marker.to_string(), Bytes::from_static(MARKER)).await.map(|_| ())
-}
-
-/// New names of raw segments by their old ones, each with the positions of the events that the new segment lacks.
-pub(crate) type RenamedSegments<'a> = BTreeMap<BucketSegment, (BucketSegment, &'a [u64])>;
-
-/// Marks for all destinations what they have of renamed segments.
-pub(crate) async fn copy_markers(store: &Store, renamed: &RenamedSegments<'_>) -> Result<(), StoreError> {
-    for object in store.list(DESTINATIONS).await? {
-        let Ok(ObjectPath::Exported { destination, segment, events }) = object.path.parse() else { continue };
-        let Some((new, removed)) = renamed.get(&segment) else { continue };
-        let events = events.map(|events| events - removed.partition_point(|&at| at < events) as u64);
-        if events != Some(0) {
-            mark(store, &destination, new, events).await?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -15,14 +15,6 @@ pub enum WriteError {
     /// The rows violate the invariants of `SegmentRows`: a bug in the caller.
     #[error("invalid rows: {0}")]
     Rows(&'static str),
-    /// A raw segment cannot contain this block. The caller must validate blocks first.
-    #[error("block {at} of the segment is malformed: {what}")]
-    Block {
-        /// Position of the block in the input.
-        at: usize,
-        /// Fault of the block.
-        what: String,
-    },
     /// Error of the Parquet writer.
     #[error("writing Parquet failed")]
     Parquet(#[from] ParquetError),
@@ -59,6 +51,12 @@ pub enum SegmentError {
         /// Missing part.
         what: String,
     },
+    /// Nothing is wrong with the segment. Try again when the converter has reached its day.
+    #[error("segment {path} is not converted yet: try again when `tidemark status` shows no conversion")]
+    Unconverted {
+        /// The segment.
+        path: String,
+    },
     /// The query that reads the segment was stopped. Nothing is wrong with the segment.
     #[error("the read of segment {path} was stopped")]
     Stopped {
@@ -74,6 +72,7 @@ impl SegmentError {
             Self::Damaged { path, .. }
             | Self::Unreadable { path, .. }
             | Self::WrongRanges { path, .. }
+            | Self::Unconverted { path }
             | Self::Stopped { path } => path,
         }
     }

@@ -6,7 +6,7 @@
 //! | --- | --- | --- |
 //! | [`table`] | events with all their fields | flush, compaction, rebuild |
 //! | [`cold`] | events without ids and exact times, and totals | compaction, retention |
-//! | [`rows`] | sums by URL and dimensions | exports, and old stores |
+//! | [`rows`] | sums by URL and dimensions | exports, and [frozen days](crate::catalog::DayForm::Rows) |
 //!
 //! Tables and rows are Parquet files. They share their pieces ([`parquet`]), and the reader for queries ([`scan`]).
 //!
@@ -25,9 +25,14 @@ pub mod parquet;
 pub mod record;
 pub mod rows;
 pub mod scan;
+mod shard_set;
 pub mod table;
 
 pub use encoded::EncodedSegment;
+pub use shard_set::ShardSet;
 pub(crate) use error::FormatError;
 pub use error::{SegmentError, WriteError};
 pub(crate) use fetched_ranges::{FetchedRanges, merge_ranges};
+
+/// Number of the format that this program writes. The [converter](crate::convert) brings older days to it.
+pub const STORE_FORMAT: u32 = 7;

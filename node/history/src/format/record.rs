@@ -8,17 +8,14 @@
 //! ```
 //! Numbers are little-endian, the length is that of the message in bytes, the checksum its xxh3-64.
 
-use super::table::is_table;
 use bytes::Bytes;
 use prost::Message;
 use std::fmt;
-use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 4] = b"TMRK";
-const FIRST_VERSION: u8 = 1;
-/// Version of records that name tables. Versions of Tidemark that cannot read tables refuse these records.
-const VERSION: u8 = 2;
+/// Highest [version](RecordKind::version) of any kind.
+const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 18;
 
 /// Kind of a record.
@@ -35,6 +32,17 @@ pub enum RecordKind {
     Cluster = 4,
     /// Settings of a node that shape stored data.
     Rules = 5,
+}
+
+impl RecordKind {
+    /// Returns the version in which records of this kind are written. A program refuses a version that it does not know.
+    const fn version(self) -> u8 {
+        match self {
+            Self::Coverage | Self::Rules => 1,
+            Self::Commit | Self::Replacement => 2,
+            Self::Cluster => VERSION,
+        }
+    }
 }
 
 impl fmt::Display for RecordKind {
@@ -110,28 +118,10 @@ impl RecordFault {
 
 /// Encodes a message as a record.
 pub fn encode(kind: RecordKind, message: &impl Message) -> Bytes {
-    encode_as(FIRST_VERSION, kind, message)
-}
-
-/// Encodes a message that names these segments, in the earliest version that can read them.
-pub(crate) fn encode_with<'a>(
-    kind: RecordKind,
-    message: &impl Message,
-    mut segments: impl Iterator<Item = &'a v1::Segment>,
-) -> Bytes {
-    let is_cold = |segment: &v1::Segment| segment.path.ends_with(".cold");
-    encode_as(
-        if segments.any(|segment| is_table(segment) || is_cold(segment)) { VERSION } else { FIRST_VERSION },
-        kind,
-        message,
-    )
-}
-
-fn encode_as(version: u8, kind: RecordKind, message: &impl Message) -> Bytes {
     let payload = message.encode_to_vec();
     let mut record = Vec::with_capacity(HEADER_BYTES + payload.len());
     record.extend_from_slice(MAGIC);
-    record.extend([version, kind as u8]);
+    record.extend([kind.version(), kind as u8]);
     record.extend((payload.len() as u32).to_le_bytes());
     record.extend(xxh3_64(&payload).to_le_bytes());
     record.extend(payload);
@@ -160,7 +150,7 @@ fn payload(kind: RecordKind, bytes: &[u8]) -> Result<&[u8], RecordFault> {
     let &[_, _, _, _, version, found_kind, l0, l1, l2, l3, ref checksum @ ..] = header;
     match version {
         0 => return Err(RecordFault::NotARecord),
-        FIRST_VERSION..=VERSION => {}
+        1..=VERSION => {}
         newer => return Err(RecordFault::NewerVersion { found: newer }),
     }
     if found_kind != kind as u8 {
@@ -206,10 +196,10 @@ mod tests {
         let other = encode(RecordKind::Replacement, &v1::Replacement::default());
         assert_eq!(fault(&other), RecordFault::OtherKind { expected: RecordKind::Commit, found: 2 });
         let mut newer = record.to_vec();
-        newer[4] = 3;
-        assert_eq!(fault(&newer), RecordFault::NewerVersion { found: 3 });
+        newer[4] = 4;
+        assert_eq!(fault(&newer), RecordFault::NewerVersion { found: 4 });
         let error = fault(&newer).at("commits/2026-11-22/10-05/00000001").to_string();
-        assert!(error.starts_with("commits/2026-11-22/10-05/00000001 has version 3"), "{error}");
+        assert!(error.starts_with("commits/2026-11-22/10-05/00000001 has version 4"), "{error}");
     }
 
     proptest! {

@@ -40,8 +40,6 @@ pub struct JobSettings {
     pub calendars: SiteCalendars,
     /// Form of events in months, by site; `*` stands for all other sites.
     pub old_events: BTreeMap<String, OldEvents>,
-    /// True while a program of 0.5.0 may still read the store.
-    pub may_go_back: bool,
 }
 
 impl JobSettings {
@@ -60,7 +58,6 @@ impl JobSettings {
             parallel: 8,
             calendars: SiteCalendars::default(),
             old_events: BTreeMap::new(),
-            may_go_back: false,
         }
     }
 }

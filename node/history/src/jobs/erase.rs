@@ -5,15 +5,17 @@
 
 use super::files::ObjectError;
 use super::files::cold_files::{ColdChange, ColdFile, rewrite_cold};
+use super::frozen::copy_sites;
 use super::merge::compacted;
-use super::steps::day::check_damage;
+use super::steps::day::{check_damage, check_files};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace, replace_cold};
 use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::cold::{ColdRequest, SliceBuilder};
-use crate::format::table::{TableWriter, is_table};
+use crate::format::table::TableWriter;
+use crate::store::paths::{DaySegment, ObjectPath};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +29,7 @@ const REASON: &str = "erase";
 /// Removes a site from all days.
 ///
 /// # Errors
-/// See [`JobError`]. A damaged day, or a [day of rows](DayForm::Rows) with the site, is reported after all others are done.
+/// See [`JobError`]. A damaged or unconverted day is reported after all others are done.
 pub fn erase<'a>(context: &'a JobContext, site: &'a str) -> BoxFuture<'a, Result<(), JobError>> {
     Box::pin(async move {
         context.catalog.refresh(RefreshScope::All).await?;
@@ -35,7 +37,7 @@ pub fn erase<'a>(context: &'a JobContext, site: &'a str) -> BoxFuture<'a, Result
         let mut outcome = Ok(());
         for day in days {
             match erase_day(context, day, site).await {
-                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::HasRows(_)) => {
+                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) => {
                     outcome = Err(error)
                 }
                 other => other?,
@@ -66,9 +68,7 @@ async fn take_step(
     day: &DayHistory,
     site: &str,
 ) -> Result<Option<ReplaceAttempt>, JobError> {
-    if day.has_rows() {
-        return check_rows(context, day, site).await.map(|()| None);
-    }
+    check_files(day)?;
     let mut buckets = BTreeSet::new();
     for commit in day.commits() {
         if let Some(table) = commit.queried()
@@ -83,6 +83,15 @@ async fn take_step(
         return replace(context, history, REASON, &[record]).await.map(Some);
     }
     let Some(mut record) = day.record().cloned() else { return Ok(None) };
+    if let DayForm::Rows { .. } = record.form {
+        let mut replaced = rows_without_site(context, &record, site).await?;
+        if replaced.is_empty() {
+            return Ok(None);
+        }
+        replaced.extend(tables_without_site(context, &record, site).await?);
+        replace_tables(&mut record, &replaced);
+        return replace(context, history, REASON, &[record]).await.map(Some);
+    }
     if !parts_have_site(context, day, site).await? {
         return Ok(None);
     }
@@ -102,15 +111,22 @@ async fn has_site(context: &JobContext, table: &v1::Segment, site: &str) -> Resu
     Ok(context.segments().footer(table).await?.sites().into_iter().any(|other| is_same_site(other, site)))
 }
 
-/// Fails if a day of rows has the site.
-async fn check_rows(context: &JobContext, day: &DayHistory, site: &str) -> Result<(), JobError> {
-    let mut segments = day.form().finest_segments().to_vec();
-    segments.extend(day.commits().filter_map(|commit| commit.queried().cloned()));
-    let mut is_left = parts_have_site(context, day, site).await?;
-    for segment in &segments {
-        is_left = is_left || has_site(context, segment, site).await?;
+async fn rows_without_site(context: &JobContext, record: &DayRecord, site: &str) -> Result<ReplacedTables, JobError> {
+    let mut replaced = ReplacedTables::new();
+    let five_minutes = record.form.five_minutes().iter().map(|rows| (rows, false));
+    for (rows, is_daily) in five_minutes.chain(record.form.day_rows().iter().map(|rows| (rows, true))) {
+        if !has_site(context, rows, site).await? {
+            continue;
+        }
+        // An empty file stays, because a day without any file counts as expired, for all sites.
+        let copy = copy_sites(context, rows, |other| !is_same_site(other, site)).await?;
+        let writer = context.settings.writer.clone();
+        let name = DaySegment { day: record.start(), writer, attempt: context.attempt(), n: 0 };
+        let path = if is_daily { ObjectPath::DayRows(name) } else { ObjectPath::DayFiveMinutes(name) }.to_string();
+        replaced.insert(rows.path.clone(), copy.to_segment(&path));
+        context.segments().put(&path, copy.bytes).await?;
     }
-    if is_left { Err(JobError::HasRows(day.start())) } else { Ok(()) }
+    Ok(replaced)
 }
 
 /// The name of an erased site stays in its parts, so only events and receipts tell.
@@ -165,7 +181,7 @@ async fn tables_without_site(
 ) -> Result<ReplacedTables, JobError> {
     let mut replaced = ReplacedTables::new();
     for segment in record.event_files() {
-        if !is_table(&segment) || !has_site(context, &segment, site).await? {
+        if !has_site(context, &segment, site).await? {
             continue;
         }
         let mut table = context.segments().table(&segment).await?;

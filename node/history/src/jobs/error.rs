@@ -61,11 +61,9 @@ pub enum JobError {
     /// Other writers replaced the day during every attempt. Try again later.
     #[error("other writers replaced the same days at every attempt: try again later")]
     Busy,
-    /// Wait until the day is converted, or has expired.
-    #[error(
-        "{0} is a day of rows, from which no site can be erased: wait until it is converted or has expired"
-    )]
-    HasRows(DayStart),
+    /// Start a node, and wait until it has converted the day.
+    #[error("{0} is not converted yet: start a node, and try again when `tidemark status` shows no conversion")]
+    Unconverted(DayStart),
     /// Restore the raw events of the day.
     #[error("the raw events of {site} on {day} are not those that its receipts have counted")]
     Miscounted {

@@ -31,13 +31,12 @@ pub fn rows_of_day<'a>(
                 let groups = context.loader.cold_groups(day).await?;
                 Ok(make_rows(context, &day.division(), &groups, false).await?.days)
             }
-            DayForm::Rows { days, .. } | DayForm::DayRows { days } => Ok(days.clone()),
+            DayForm::Rows { days, .. } => Ok(days.clone()),
         }
     })
 }
 
-/// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Unless a replacement names them, garbage collection deletes
-/// them a day later.
+/// Returns segments with the five-minute rows of a day's segment. For a table it writes them. Garbage collection deletes them a day later.
 ///
 /// # Errors
 /// See [`JobError`]. Retries are idempotent.

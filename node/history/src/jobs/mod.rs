@@ -8,7 +8,8 @@
 //! | [`retention`] | [`expire()`] | removes expired data from the records of days |
 //! | [`garbage`] | [`collect_garbage()`], [`find_garbage()`] | deletes the objects that no record names |
 //! | [`mod@forget`] | [`forget()`] | removes a visitor |
-//! | [`mod@rebuild`] | [`rebuild()`], [`widen()`] | recounts raw events under another schema |
+//! | [`mod@rebuild`] | [`rebuild()`] | recounts raw events under another schema |
+//! | `frozen` | | changes the rows of a frozen day |
 //! | `coverage` | [`restore_coverage()`] | makes the damaged coverage of a day again |
 //! | [`mod@import`] | [`import()`] | writes a compacted day from blocks |
 //! | [`exported_rows`] | [`rows_of_day()`], [`five_minute_rows()`] | writes rows for other programs |
@@ -16,7 +17,7 @@
 //! They are made of shared `steps`, which read and write through [`files`]. The large ones return boxed futures: an `async fn` would be compiled
 //! again in each crate that polls it.
 //!
-//! [`verify`] checks a store, [`transfer`] copies one, and [`publish`] opens one to extensions.
+//! [`verify`] checks a store, and [`publish`] opens one to extensions.
 
 mod context;
 mod coverage;
@@ -25,14 +26,16 @@ mod error;
 pub mod exported_rows;
 pub mod files;
 pub mod forget;
+pub(crate) mod frozen;
 pub mod garbage;
 pub mod import;
 pub mod merge;
 pub mod publish;
 pub mod rebuild;
+#[cfg(feature = "test-util")]
+pub mod receipts;
 pub mod retention;
 pub(crate) mod steps;
-pub mod transfer;
 pub mod verify;
 
 pub use context::{JobContext, JobSettings};
@@ -44,5 +47,5 @@ pub use forget::forget;
 pub use garbage::{collect_garbage, find_garbage};
 pub use import::import;
 pub use merge::{compact, merge_months, repair};
-pub use rebuild::{rebuild, widen};
+pub use rebuild::rebuild;
 pub use retention::expire;

@@ -9,10 +9,8 @@ use super::{JobContext, JobError};
 use crate::catalog::{DayForm, DayHistory, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::cold::{ColdEvents, ColdRequest};
-use crate::legacy::raw_v2::RawWriter;
 use crate::store::Store;
 use crate::store::retry::RetryPolicy;
-use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +19,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
-use tidemark_server::work;
 
 /// Approximate number of rows in memory at once.
 const ROWS_AT_ONCE: u64 = 1_000_000;
@@ -61,9 +58,9 @@ impl RowSource {
 pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
     let replaced = match day.form() {
         DayForm::Commits | DayForm::Compacted { .. } | DayForm::Expired => None,
+        DayForm::Rows { days, .. } if day.form().has_only_day_rows() => Some(SourceContent::DayRows(days.clone())),
         DayForm::Rows { five_minutes, .. } => Some(SourceContent::FiveMinutes(five_minutes.clone())),
         DayForm::Cold { .. } => Some(SourceContent::Cold(day.clone())),
-        DayForm::DayRows { days } => Some(SourceContent::DayRows(days.clone())),
     };
     let mut sources = Vec::new();
     if let Some((name, content)) = replacement_name(day).zip(replaced) {
@@ -87,12 +84,7 @@ pub fn replacement_name(day: &DayHistory) -> Option<String> {
 
 /// Returns the path of a segment from its day on, without the extension.
 pub fn name_of(segment: &v1::Segment) -> String {
-    segment
-        .path
-        .trim_start_matches("rollup/5m/")
-        .trim_start_matches("raw/")
-        .trim_end_matches(".parquet")
-        .to_owned()
+    segment.path.trim_start_matches("raw/").trim_end_matches(".parquet").to_owned()
 }
 
 /// Access of a publisher to history and its store.
@@ -146,7 +138,7 @@ impl HistoryAccess {
         self.context.settings.shards
     }
 
-    /// Returns the blocks of a table or raw segment, without forgotten events.
+    /// Returns the blocks of a table, without forgotten events.
     ///
     /// # Errors
     /// If the segment cannot be read.
@@ -163,23 +155,6 @@ impl HistoryAccess {
         let footer = store.cold_footer(table).await?;
         let (plan, parts) = store.fetch_cold(&footer, ColdRequest::for_events(day)).await?;
         Ok(ColdEvents::new(plan, parts))
-    }
-
-    /// Returns the events of a raw segment of any format, with the column types of a table.
-    ///
-    /// # Errors
-    /// If the segment cannot be read.
-    pub async fn converted(&self, segment: &v1::Segment) -> Result<Bytes, JobError> {
-        let store = self.context.segments();
-        let blocks = store.blocks(segment).await?;
-        let mut writer = RawWriter::new(&self.schema, store.shards)?;
-        let encode = move || {
-            for block in &blocks {
-                writer.push(block)?;
-            }
-            writer.finish()
-        };
-        Ok(work::run_on_own_thread(encode).await?.bytes)
     }
 
     /// Opens the segments of a source.

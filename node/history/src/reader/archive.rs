@@ -1,31 +1,16 @@
-//! Reads the blocks that a flush has committed, in any format.
+//! Reads the blocks that a flush has committed.
 //!
 //! Owns: finding a flush in the table of its day, and keeping that table for the next flush.
 //! Does not own: the formats (`format`), fetching bytes and retries (the callers).
 
-use super::raw::read_raw;
+use crate::catalog::part::flush_id;
 use crate::format::SegmentError;
-use crate::format::table::{ArchivedBlocks, FlushId, is_table, read_table};
-use crate::store::paths::{BucketSegment, ObjectPath};
+use crate::format::table::{ArchivedBlocks, FlushId, read_table};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
 use tidemark_server::work;
 use tokio::sync::Mutex;
-
-/// Returns the name that a flush gave to its events. Compaction keeps it.
-pub fn flush_name(raw: &v1::Segment) -> Option<BucketSegment> {
-    let path = if raw.flushed_as.is_empty() { &raw.path } else { &raw.flushed_as };
-    match path.parse() {
-        Ok(ObjectPath::Raw(name)) => Some(name),
-        _ => None,
-    }
-}
-
-/// Returns the identity that the flush has within its table.
-pub(crate) fn flush_id(raw: &v1::Segment) -> Option<FlushId> {
-    flush_name(raw).map(|name| (name.bucket, name.attempt))
-}
 
 /// Reader of archived blocks. It keeps the unread flushes of the last table, so a day is decoded once if it is read in order.
 #[derive(Debug, Default)]
@@ -45,11 +30,6 @@ impl ArchiveReader {
         fetch: impl Future<Output = Result<Bytes, E>>,
     ) -> Result<ArchivedBlocks, E> {
         let segment = raw.clone();
-        if !is_table(raw) {
-            let bytes = fetch.await?;
-            let blocks = work::run_on_own_thread(move || read_raw(&segment, &bytes)).await?;
-            return Ok(ArchivedBlocks { blocks, ..ArchivedBlocks::default() });
-        }
         let lacks_flush = || SegmentError::Unreadable {
             path: raw.path.clone(),
             what: "it lacks a flush of its commit".to_owned(),

@@ -31,16 +31,14 @@ mod fetch;
 mod frames;
 mod memory_cache;
 mod piece;
-pub mod raw;
 mod scan_request;
 mod shard_filter;
-mod shard_set;
 
 pub use budget::ReadBudget;
 pub use error::ReadError;
 pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
-pub use shard_set::ShardSet;
+pub use crate::format::ShardSet;
 
 use crate::format::SegmentError;
 use crate::format::cold::ColdFooter;

@@ -20,7 +20,7 @@ pub enum BindingLogError {
 }
 
 fn path(number: usize) -> String {
-    format!("{}/bindings/{number:06}", super::erasures::FOLDER)
+    format!("{}/bindings/{number:06}", crate::erasures::FOLDER)
 }
 
 /// Adds the records that the log lacks.

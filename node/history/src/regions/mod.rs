@@ -5,6 +5,5 @@
 //! Does not own: the calls between regions, and their schedule (`tidemark-node`).
 
 pub mod bindings;
-pub mod erasures;
 pub mod old_days;
 pub mod parts;

@@ -7,17 +7,17 @@
 //! * A store adopts only days of which it has nothing, because files cannot be merged by identity.
 //! * Days that share a file are adopted together or not at all. A month that had the events of a day in two files would count them twice.
 
+use crate::catalog::part::SiteHash;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History};
 use crate::day::DayStart;
 use crate::format::cold::{ColdWriter, Layout};
-use crate::format::table::is_table;
 use crate::format::{EncodedSegment, SegmentError};
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::ColdFile;
 use crate::jobs::retention::{GARBAGE_AFTER, Retention};
 use crate::jobs::steps::replace::{ReplaceAttempt, replace};
 use crate::jobs::{JobContext, JobError};
-use crate::legacy::rows::share::unbound_rows;
+use crate::jobs::frozen::copy_sites;
 use crate::store::paths::ObjectPath;
 use crate::store::retry::retry;
 use bytes::Bytes;
@@ -42,7 +42,7 @@ pub fn is_old(day: &DayHistory, retention: &Retention, now: EventTime) -> bool {
         // A day of blocks without events has no cold table to copy.
         DayForm::Compacted { cold, .. } => lacks_raw || expires_soon && !cold.is_empty(),
         DayForm::Cold { .. } => true,
-        DayForm::Rows { .. } | DayForm::DayRows { .. } => lacks_raw,
+        DayForm::Rows { .. } => lacks_raw,
     }
 }
 
@@ -54,15 +54,17 @@ pub fn records(
     now: EventTime,
 ) -> Vec<v1::ReplacedDay> {
     let old = history.all_days().filter(|day| is_old(day, retention, now));
+    let bound: BTreeSet<u64> = bindings.iter().map(|(site, _)| SiteHash::new(site).0).collect();
     let mut messages = Vec::new();
     for mut record in old.filter_map(|day| day.record().cloned()) {
         record.drop_raw_events();
         let sites = record.sites().into_iter().flatten().filter(|site| !bindings.is_bound(site));
         record.set_sites(sites.cloned().collect());
-        if !bindings.is_empty() {
-            // The entry of a part names its sites. The other region makes its own.
-            record.form.map_segments(|part| Some(v1::Segment { site_hashes: Vec::new(), ..part.clone() }));
-        }
+        // The entry of a part names its sites.
+        record.form.map_segments(|part| {
+            let site_hashes = part.site_hashes.iter().copied().filter(|hash| !bound.contains(hash)).collect();
+            Some(v1::Segment { site_hashes, ..part.clone() })
+        });
         messages.push(record.encode());
     }
     messages
@@ -116,20 +118,21 @@ pub async fn shared_segment(
         Some(ObjectPath::ColdDay(_) | ObjectPath::ColdMonth(_)) => {
             unbound_cold(context, segment, bindings).await?
         }
-        Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) if !is_table(segment) => {
-            unbound_rows(context, segment, bindings).await?
+        Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) => {
+            Some(copy_sites(context, segment, |site| !bindings.is_bound(site)).await?).filter(|copy| copy.rows > 0)
         }
         Some(_) => return unshared("it may have single events of bound sites"),
     };
-    Ok(encoded.map(|encoded| {
-        (
-            v1::Segment {
-                expires_with_day_s: segment.expires_with_day_s,
-                ..encoded.to_segment(&segment.path)
-            },
-            encoded.bytes,
-        )
-    }))
+    let Some(encoded) = encoded else { return Ok(None) };
+    let v1::Segment { expires_with_day_s, first_bucket_s, last_bucket_s, ref site_hashes, .. } = *segment;
+    let copy = v1::Segment {
+        expires_with_day_s,
+        site_hashes: site_hashes.clone(),
+        first_bucket_s,
+        last_bucket_s,
+        ..encoded.to_segment(&segment.path)
+    };
+    Ok(Some((copy, encoded.bytes)))
 }
 
 async fn unbound_cold(

@@ -10,7 +10,7 @@
 
 use crate::catalog::History;
 use crate::day::DayStart;
-use crate::format::table::{ArchivedBlocks, FlushId, TableWriter, is_table};
+use crate::format::table::{ArchivedBlocks, FlushId, TableWriter};
 use crate::jobs::{JobContext, JobError};
 use crate::reader::archive::ArchiveReader;
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl WantedParts {
         self.blocks.get(&id.shard).is_some_and(|blocks| blocks.contains(id.producer, id.seq))
     }
 
-    /// Returns the tables and raw segments that may have these blocks.
+    /// Returns the tables that may have these blocks.
     pub fn segments(&self, history: &History) -> Vec<v1::Segment> {
         let committed = history.bucket(self.bucket);
         let replaced =
@@ -63,11 +63,10 @@ impl WantedParts {
         replaced.into_iter().flatten().chain(commits.filter_map(|commit| commit.raw())).cloned().collect()
     }
 
-    /// Returns the wanted parts among the blocks of a flush. `is_sliced` is false if they may have events of other buckets.
+    /// Returns the wanted parts among the blocks of a flush.
     fn select(
         &self,
         flushed: ArchivedBlocks,
-        is_sliced: bool,
         bindings: &SiteBindings,
         rules: &ShardRules,
     ) -> Result<Vec<SharedPart>, BlockError> {
@@ -81,16 +80,12 @@ impl WantedParts {
                 continue;
             }
             let forgotten = flushed.forgotten.range(start..end).map(|position| (position - start) as u32);
-            if is_sliced && bindings.is_empty() {
+            if bindings.is_empty() {
                 parts.push(SharedPart { block, forgotten: forgotten.collect() });
                 continue;
             }
             decoded.read(&block, rules.shards)?;
-            let mut part = if is_sliced {
-                BlockPart::whole(&decoded)
-            } else {
-                BlockPart::in_bucket(&decoded, self.bucket)
-            };
+            let mut part = BlockPart::whole(&decoded);
             bindings.remove_bound(&decoded, &mut part);
             let forgotten =
                 forgotten.filter_map(|event| Some(part.events.binary_search(&event).ok()? as u32));
@@ -116,9 +111,8 @@ pub async fn shared_parts(
 ) -> Result<Vec<SharedPart>, JobError> {
     let flushed = archive.read(segment, context.segments().get(&segment.path)).await?;
     let rules = context.loader.rules(&Arc::<Schema>::default());
-    let is_sliced = is_table(segment);
     let bucket = wanted.bucket;
-    let select = move || wanted.select(flushed, is_sliced, &bindings, &rules);
+    let select = move || wanted.select(flushed, &bindings, &rules);
     work::run_on_own_thread(select).await.map_err(|source| JobError::Block { bucket, source })
 }
 

@@ -79,7 +79,7 @@ pub fn losses(before: &StoreRules, after: &StoreRules, history: &History, now: E
         size.raw_bytes > 0 && expires_sooner(day, old.raw, new.raw, now)
     });
     finder.add(LossKind::Deleted, "--keep-five-minutes", "five-minute rows".to_owned(), |day, _| {
-        let has_rows = matches!(day.form(), DayForm::Rows { .. });
+        let has_rows = matches!(day.form(), DayForm::Rows { .. }) && !day.form().has_only_day_rows();
         has_rows && expires_sooner(day, old.five_minutes, new.five_minutes, now)
     });
 

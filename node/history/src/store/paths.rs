@@ -6,7 +6,6 @@
 //! Invariant: formatting a parsed path returns the same text.
 
 use crate::day::{BucketText, DayStart};
-use crate::export::DestinationName;
 use std::fmt;
 use std::str::FromStr;
 use tidemark_model::cluster::member::NodeId;
@@ -263,6 +262,41 @@ impl FromStr for ObjectPath {
     fn from_str(text: &str) -> Result<Self, PathError> {
         // Numbers and times have other spellings (`+1`, `1-5`). Members write none of them.
         Self::read(text).filter(|path| path.to_string() == text).ok_or_else(|| PathError(text.to_owned()))
+    }
+}
+
+/// Name of a destination. It is a part of paths.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct DestinationName(String);
+
+/// Text that cannot be the name of a destination.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a name of a destination: use 1 to 40 letters, digits, - and _")]
+pub struct DestinationNameError(String);
+
+impl DestinationName {
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl FromStr for DestinationName {
+    type Err = DestinationNameError;
+
+    fn from_str(text: &str) -> Result<Self, DestinationNameError> {
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
+        if (1..=40).contains(&text.len()) && text.bytes().all(allowed) {
+            Ok(Self(text.to_owned()))
+        } else {
+            Err(DestinationNameError(text.to_owned()))
+        }
+    }
+}
+
+impl fmt::Display for DestinationName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }
 

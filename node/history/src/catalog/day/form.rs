@@ -2,10 +2,9 @@
 //!
 //! ```text
 //!              compaction             --keep-raw         --keep-days
-//! Commits ───┬───────────> Compacted ───────────> Cold ─────────────> Expired
-//!            │                                     ^                     ^
-//!            │ old stores     --keep-five-minutes  │ --keep-raw          │
-//!            └───────────> Rows ──────────────> DayRows ─────────────────┘
+//! Commits ───────────────> Compacted ───────────> Cold ─────────────> Expired
+//!                                                                        ^
+//!                          Rows ─────────────────────────────────────────┘
 //! ```
 //!
 //! Owns: the forms, and their encoding as the lists of a record.
@@ -33,16 +32,11 @@ pub enum DayForm {
         /// Cold tables of the day or of its month. They answer every query.
         cold: Vec<v1::Segment>,
     },
-    /// Compacted day of an [old store](crate::legacy).
+    /// A *frozen* day: sums that the [converter](crate::convert) cannot turn into events, because some or all raw events are gone.
     Rows {
-        /// Five-minute rows. Tables may be among them until their raw events expire.
+        /// Five-minute rows; empty after their retention.
         five_minutes: Vec<v1::Segment>,
-        /// Day rows with the same events.
-        days: Vec<v1::Segment>,
-    },
-    /// Day of an old store whose five-minute rows have expired.
-    DayRows {
-        /// Day rows. They answer only for whole days, in their stored time zone.
+        /// Day rows with the same events. They answer only for whole days, in their stored time zone.
         days: Vec<v1::Segment>,
     },
     /// The day had events, and retention has deleted them. It is not an empty day.
@@ -58,8 +52,7 @@ impl DayForm {
     ) -> Self {
         match (five_minutes.as_slice(), days.as_slice(), cold.as_slice()) {
             ([], [], []) => Self::Expired,
-            ([], _, []) => Self::DayRows { days },
-            ([], _, _) => Self::Cold { cold },
+            ([], _, [_, ..]) => Self::Cold { cold },
             (_, _, [_, ..]) => Self::Compacted { tables: five_minutes, cold },
             // Blocks of another region may have lost all events on their way. They make no cold table.
             (tables, [], []) if tables.iter().all(|table| is_table(table) && table.rows == 0) => {
@@ -73,7 +66,7 @@ impl DayForm {
     pub fn cold_tables(&self) -> &[v1::Segment] {
         match self {
             Self::Compacted { cold, .. } | Self::Cold { cold } => cold,
-            Self::Commits | Self::Rows { .. } | Self::DayRows { .. } | Self::Expired => &[],
+            Self::Commits | Self::Rows { .. } | Self::Expired => &[],
         }
     }
 
@@ -87,22 +80,27 @@ impl DayForm {
     pub fn five_minutes(&self) -> &[v1::Segment] {
         match self {
             Self::Compacted { tables: segments, .. } | Self::Rows { five_minutes: segments, .. } => segments,
-            Self::Commits | Self::Cold { .. } | Self::DayRows { .. } | Self::Expired => &[],
+            Self::Commits | Self::Cold { .. } | Self::Expired => &[],
         }
     }
 
     /// Returns the day rows.
     pub fn day_rows(&self) -> &[v1::Segment] {
         match self {
-            Self::Rows { days, .. } | Self::DayRows { days } => days,
+            Self::Rows { days, .. } => days,
             Self::Commits | Self::Compacted { .. } | Self::Cold { .. } | Self::Expired => &[],
         }
+    }
+
+    /// Returns true for a frozen day whose five-minute rows have expired.
+    pub const fn has_only_day_rows(&self) -> bool {
+        matches!(self, Self::Rows { five_minutes, .. } if five_minutes.is_empty())
     }
 
     /// Returns the tables or rows with the most detail. Together they have each event once.
     pub(crate) fn finest_segments(&self) -> &[v1::Segment] {
         match self {
-            Self::DayRows { days } => days,
+            Self::Rows { days, .. } if self.has_only_day_rows() => days,
             _ => self.five_minutes(),
         }
     }
@@ -114,7 +112,6 @@ impl DayForm {
             Self::Compacted { tables, cold } => vec![tables, cold],
             Self::Cold { cold } => vec![cold],
             Self::Rows { five_minutes, days } => vec![five_minutes, days],
-            Self::DayRows { days } => vec![days],
         };
         for list in lists {
             let mut paths = BTreeSet::new();

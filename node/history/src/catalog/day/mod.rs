@@ -14,12 +14,14 @@ mod record;
 pub use division::{DayDivision, ZoneDivision};
 pub use form::DayForm;
 pub use record::DayRecord;
+pub(crate) use record::{FORMAT_WITHOUT_LIMIT, LAST_UNNUMBERED_FORMAT};
 
 use super::damage::{Damage, DamageScope, HistoryFault};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::part::is_part;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::day::DayStart;
+use crate::format::STORE_FORMAT;
 use crate::format::table::is_table;
 use crate::store::paths::ObjectPath;
 use record::distinct_files;
@@ -36,7 +38,7 @@ pub struct DayReplacement {
     pub number: u64,
     /// Shard count of the cluster that wrote the replacement.
     pub shard_count: u32,
-    /// Reason: "compaction", "rebuild", "retention", "migration", "month", "forget", "region", "import" or "repair".
+    /// Reason: "compaction", "rebuild", "retention", "conversion", "month", "forget", "region", "import" or "repair".
     pub reason: String,
     /// Member that wrote the replacement.
     pub writer: String,
@@ -215,10 +217,18 @@ impl DayHistory {
         self.record().map_or_else(|| DayDivision::decode(self.start, &[]), DayRecord::division)
     }
 
-    /// Returns true if some events of the day count from rows, also those of a commit. Only old stores have such days.
-    pub fn has_rows(&self) -> bool {
-        let committed = self.commits().filter_map(|commit| commit.queried());
-        !self.form().finest_segments().iter().chain(committed).all(is_table)
+    /// Returns false if the [converter](crate::convert) has work with the day.
+    pub fn is_converted(&self) -> bool {
+        self.record().is_none_or(|record| record.format >= STORE_FORMAT)
+            && self.commits().flat_map(|commit| commit.segments()).all(is_table)
+    }
+
+    /// Returns true if the day has files that only the converter can change. Queries still read its sums.
+    pub fn has_old_files(&self) -> bool {
+        !self.is_converted()
+            && (matches!(self.form(), DayForm::Rows { .. })
+                || !self.next_record().raw_files().iter().all(is_table)
+                || !self.commits().flat_map(|commit| commit.segments()).all(is_table))
     }
 
     /// Returns the buckets whose events have expired, ascending. Late events do not make such a bucket complete again.
@@ -229,13 +239,14 @@ impl DayHistory {
     /// Returns all segments with single events, each once.
     pub(crate) fn event_files(&self) -> Vec<v1::Segment> {
         let replaced = self.next_record().event_files();
-        let tables = self.commits().filter_map(|commit| commit.queried()).filter(|segment| is_table(segment));
+        let tables = self.commits().filter_map(|commit| commit.queried());
         distinct_files(replaced.iter().chain(tables))
     }
 
     /// Begins the next record of the day, which replaces all of its commits. The caller adds their events to the form, and their coverage.
     pub(crate) fn next_record(&self) -> DayRecord {
         let mut record = self.record().cloned().unwrap_or_else(|| DayRecord::new(self.start));
+        record.format = self.commits().map(|commit| commit.format()).fold(record.format, u32::min);
         // A rebuild replaces lost commits, too.
         let committed = self.newest_commits().map(|(bucket, _)| bucket);
         for bucket in record.buckets().chain(committed).collect::<BTreeSet<_>>() {

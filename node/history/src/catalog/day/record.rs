@@ -9,18 +9,26 @@ use super::division::DayDivision;
 use super::form::DayForm;
 use crate::catalog::commit::listed_sites;
 use crate::day::DayStart;
+use crate::format::STORE_FORMAT;
 use crate::format::table::is_table;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
+/// Format of a record that states neither a format nor a limit on values.
+pub(crate) const FORMAT_WITHOUT_LIMIT: u32 = 3;
+/// Format of a record whose cold tables may have values as `(other)`.
+const FORMAT_WITH_LIMIT: u32 = 5;
+/// Newest format that its records do not state.
+pub(crate) const LAST_UNNUMBERED_FORMAT: u32 = 6;
+
 /// Replaced commits of a bucket.
 #[derive(Clone, Debug, PartialEq)]
 struct ReplacedBucket {
     /// Number of the last one.
     through: u64,
-    /// Table or raw segment of each, by number. Empty after their retention.
+    /// Table of each, by number. Empty after their retention.
     raw: Vec<v1::Segment>,
     /// Time of the newest one; 0 if it is unknown.
     committed_at_ms: i64,
@@ -34,8 +42,8 @@ pub struct DayRecord {
     pub(crate) coverage: Option<v1::Segment>,
     /// Sites with events; `None` if they are unknown, or too many.
     sites: Option<Vec<String>>,
-    /// Limit on values with which the cold tables or day rows were made, or [`Self::ALL_VALUES`]; `None` in records up to version 0.3.0.
-    pub(crate) value_limit: Option<u32>,
+    /// Oldest format among its segments.
+    pub(crate) format: u32,
     buckets: BTreeMap<BucketStart, ReplacedBucket>,
     /// Ascending.
     expired: Vec<BucketStart>,
@@ -43,9 +51,6 @@ pub struct DayRecord {
 }
 
 impl DayRecord {
-    /// The `value_limit` of files that keep all values. With it, `verify` of 0.5.0 expects them all, too.
-    pub(crate) const ALL_VALUES: Option<u32> = Some(u32::MAX);
-
     /// Creates a record that replaces nothing yet.
     pub(crate) const fn new(start: DayStart) -> Self {
         Self {
@@ -53,7 +58,7 @@ impl DayRecord {
             form: DayForm::Commits,
             coverage: None,
             sites: None,
-            value_limit: None,
+            format: STORE_FORMAT,
             buckets: BTreeMap::new(),
             expired: Vec::new(),
             local_midnights: Vec::new(),
@@ -62,10 +67,10 @@ impl DayRecord {
 
     /// Decodes a message; `None` if no day or bucket starts at one of its times.
     pub fn decode(message: v1::ReplacedDay) -> Option<Self> {
+        let format = stored_format(&message);
         let form = DayForm::decode(message.five_minutes, message.days, message.cold);
-        let value_limit = (message.dimension_values > 0).then_some(message.dimension_values);
-        // Version 0.3.0 compacted late events of an expired day without a mark. Only such a day has tables and lacks raw events.
-        let lacks_marks = value_limit.is_none() && matches!(form, DayForm::Compacted { .. });
+        // That format has no mark for late events of an expired day. Only such a day has tables and lacks raw events.
+        let lacks_marks = format == FORMAT_WITHOUT_LIMIT && matches!(form, DayForm::Compacted { .. });
         let mut buckets = BTreeMap::new();
         let mut expired = Vec::new();
         for v1::ReplacedBucket { bucket_start_s, through, raw, committed_at_ms } in message.buckets {
@@ -82,7 +87,7 @@ impl DayRecord {
             form,
             coverage: message.coverage,
             sites: (!message.sites.is_empty()).then_some(message.sites),
-            value_limit,
+            format,
             buckets,
             expired,
             local_midnights: message.local_midnights,
@@ -110,7 +115,8 @@ impl DayRecord {
             local_midnights: self.local_midnights.clone(),
             sites: self.sites.clone().unwrap_or_default(),
             expired_bucket_start_s: marked.map(|bucket| bucket.as_unix_seconds()).collect(),
-            dimension_values: self.value_limit.unwrap_or(0),
+            dimension_values: 0,
+            format: self.format,
         }
     }
 
@@ -192,7 +198,7 @@ impl DayRecord {
         &self.expired
     }
 
-    /// Returns the table or raw segment of each replaced commit of a bucket, by number; `None` if they are no longer kept.
+    /// Returns the table of each replaced commit of a bucket, by number; `None` if they are no longer kept.
     pub fn raw_events(&self, bucket: BucketStart) -> Option<&[v1::Segment]> {
         match self.buckets.get(&bucket) {
             None => Some(&[]),
@@ -206,7 +212,7 @@ impl DayRecord {
         !self.buckets.is_empty() && self.buckets.values().all(|bucket| !bucket.raw.is_empty())
     }
 
-    /// Returns the tables and raw segments with the raw events of the buckets, each once.
+    /// Returns the tables with the raw events of the buckets, each once.
     pub(crate) fn raw_files(&self) -> Vec<v1::Segment> {
         distinct_files(self.flushes())
     }
@@ -229,9 +235,9 @@ impl DayRecord {
     }
 
     /// Puts other segments in the place of the raw events of flushes. `None` drops a flush.
-    pub(crate) fn map_raw_events(&mut self, map: impl Fn(&v1::Segment) -> Option<v1::Segment>) {
+    pub(crate) fn map_raw_events(&mut self, mut map: impl FnMut(&v1::Segment) -> Option<v1::Segment>) {
         for bucket in self.buckets.values_mut() {
-            bucket.raw = bucket.raw.iter().filter_map(&map).collect();
+            bucket.raw = bucket.raw.iter().filter_map(&mut map).collect();
         }
     }
 
@@ -261,6 +267,15 @@ impl DayRecord {
 
     fn flushes(&self) -> impl Iterator<Item = &v1::Segment> {
         self.buckets.values().flat_map(|bucket| &bucket.raw)
+    }
+}
+
+const fn stored_format(message: &v1::ReplacedDay) -> u32 {
+    match (message.format, message.dimension_values) {
+        (0, 0) => FORMAT_WITHOUT_LIMIT,
+        (0, u32::MAX) => LAST_UNNUMBERED_FORMAT,
+        (0, _) => FORMAT_WITH_LIMIT,
+        (format, _) => format,
     }
 }
 

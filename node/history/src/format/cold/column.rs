@@ -19,7 +19,7 @@ use super::numbers::Numbers;
 use std::sync::Arc;
 
 pub(super) enum Column {
-    /// Small slices, copies of rare events, zeros, and tables that 0.4.0 can read.
+    /// Small slices, copies of rare events, and zeros.
     Planes(Numbers),
     Packed(Arc<PackedColumn>),
 }

@@ -37,7 +37,7 @@ pub(crate) struct SliceHead {
     pub(crate) last: BucketStart,
     pub(crate) events: usize,
     pub(crate) visitors: Visitors,
-    /// Bitmap of the dimensions in which a release up to 0.5.0 has stored values as `(other)`.
+    /// Bitmap of the dimensions in which the writer has stored values as `(other)`. New slices keep all values.
     pub(super) capped: u64,
 }
 

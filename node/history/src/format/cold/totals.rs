@@ -66,7 +66,7 @@ impl Totals {
 /// Returns true if a measure counts the events of a kind.
 type KindRule = fn(&Measure, &str) -> bool;
 
-/// Releases up to 0.4.0 counted the visitors and values of the marks that a sender made itself.
+/// Stored totals may include the visitors and values of the marks that a sender made itself.
 fn counted_earlier(measure: &Measure, kind: &str) -> bool {
     let adds_up = matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_));
     if adds_up || measure.event_kind.is_some() { measure.counts(kind) } else { kind != OTHER_REQUEST }

@@ -1,6 +1,6 @@
 //! Rows: sums for each URL and combination of dimensions, by five minutes or by day, as a Parquet file.
 //!
-//! No record of a new store names rows. `tidemark segments` exports them, and old stores have them.
+//! `tidemark segments` exports rows. Of the records of a store, only those of frozen days name any.
 //! [`layout`] describes the columns for other programs (DuckDB, ClickHouse, Spark).
 
 mod encode;

@@ -16,7 +16,7 @@ mod write;
 
 pub(crate) use copy::VerifiedFlushes;
 pub(crate) use read::read_events;
-pub use read::read_table;
+pub use read::{read_table, read_visible_blocks};
 pub use search::RawSearch;
 pub use write::TableWriter;
 

@@ -6,7 +6,7 @@
 use super::columns::{decode_rejected, read_columns};
 use super::flat_events::FlatEvents;
 use super::index::{RejectedMessage, TableIndex};
-use super::{Origin, StoredTable};
+use super::{Origin, StoredTable, is_table};
 use crate::format::parquet::chunk_location::ChunkLocation;
 use crate::format::parquet::file::open_file;
 use crate::format::{FormatError, SegmentError};
@@ -27,8 +27,23 @@ const NO_ROW: u32 = u32::MAX;
 /// # Errors
 /// If the bytes differ from the committed ones, or are invalid.
 pub fn read_table(segment: &v1::Segment, bytes: &Bytes) -> Result<StoredTable, SegmentError> {
-    let (metadata, body) = open_file(segment, bytes)?;
+    let (metadata, body) = open_table(segment, bytes)?;
     read(segment, &metadata, &body).map_err(|error| error.unreadable(&segment.path))
+}
+
+/// Reads the blocks of a table from all of its bytes, without forgotten events.
+///
+/// # Errors
+/// As [`read_table`].
+pub fn read_visible_blocks(segment: &v1::Segment, bytes: &Bytes) -> Result<Vec<v1::Block>, SegmentError> {
+    read_table(segment, bytes)?.into_visible_blocks().map_err(|error| error.unreadable(&segment.path))
+}
+
+pub(super) fn open_table(segment: &v1::Segment, bytes: &Bytes) -> Result<(ParquetMetaData, Bytes), SegmentError> {
+    if !is_table(segment) {
+        return Err(SegmentError::Unconverted { path: segment.path.clone() });
+    }
+    open_file(segment, bytes)
 }
 
 /// Reads the events of a table in the order of its rows, without their blocks. Returns `None` if the table has another schema.
@@ -37,7 +52,7 @@ pub(crate) fn read_events(
     bytes: &Bytes,
     schema: &Schema,
 ) -> Result<Option<EventTable>, SegmentError> {
-    let (metadata, body) = open_file(segment, bytes)?;
+    let (metadata, body) = open_table(segment, bytes)?;
     let (head, columns) = read_columns(&metadata).map_err(|error| error.unreadable(&segment.path))?;
     if *head.schema != *schema {
         return Ok(None);

@@ -1,4 +1,4 @@
-//! Searches tables and raw segments for single events.
+//! Searches tables for single events.
 //!
 //! Owns: reading only the columns and rows that a search needs.
 //! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`columns`), telling formats apart (`reader::raw`).
@@ -9,8 +9,9 @@
 use super::columns::{TableColumn, TableColumns, read_columns};
 use super::flat_events::{FlatEvents, parse_producer};
 use super::index::TableIndex;
-use super::{FlushId, is_table};
-use crate::format::FormatError;
+use super::FlushId;
+use super::read::open_table;
+use crate::format::{FormatError, SegmentError};
 use crate::format::parquet::chunk::Chunk;
 use crate::format::parquet::column::{read_integers, read_texts};
 use crate::format::parquet::file::chunk_of;
@@ -25,7 +26,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::block::{DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::{is_same_site, site_name, site_spellings};
 use tidemark_model::data::dictionary::Dictionary;
 use tidemark_model::data::event_id::EventId;
@@ -37,12 +38,12 @@ use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, 
 use tidemark_model::query::{Field, Predicate, SiteSelection};
 use tidemark_proto::v1;
 
-/// Search in a raw segment or a table.
+/// Search in a table.
 #[derive(Clone, Copy, Debug)]
 pub struct RawSearch<'a> {
     /// Criteria of the events.
     pub search: &'a EventSearch,
-    /// Flushes of the segment to search, each with the number of its commit. A raw segment has one.
+    /// Flushes of the segment to search, each with the number of its commit.
     pub flushes: &'a BTreeMap<FlushId, u64>,
     /// Shards of the cluster.
     pub shards: ShardCount,
@@ -64,32 +65,23 @@ struct FoundRow {
 }
 
 impl RawSearch<'_> {
-    /// Searches the blocks of a segment of format 1.
-    pub(crate) fn search_blocks(
+    /// Adds the matching events of a table to the newest ones, which must not have events of others yet.
+    ///
+    /// # Errors
+    /// If the bytes differ from the committed ones, or are invalid.
+    pub fn run(
         &self,
-        blocks: &[v1::Block],
+        table: &v1::Segment,
+        bytes: &Bytes,
         newest: &mut NewestEvents<v1::StoredEvent>,
-    ) -> Result<(), FormatError> {
-        let Some((bucket, commit)) = self.only_flush() else { return Ok(()) };
-        let mut decoded = DecodedBlock::default();
-        for block in blocks.iter().filter(|block| self.wants(block.shard)) {
-            let id = BlockId::of(block, self.shards).map_err(|error| error.to_string())?;
-            decoded.read(block, self.shards).map_err(|error| error.to_string())?;
-            let events: Vec<u32> = (0..block.event_count).collect();
-            self.search.search_block((id, &decoded), bucket, &events, newest);
-        }
-        for event in newest.events_mut() {
-            event.commit = commit;
-        }
-        Ok(())
+    ) -> Result<(), SegmentError> {
+        let (metadata, body) = open_table(table, bytes)?;
+        let searched = self.search_columns(table, &metadata, &body, newest);
+        self.allowance.check().map_err(|_| SegmentError::Stopped { path: table.path.clone() })?;
+        searched.map_err(|error| error.unreadable(&table.path))
     }
 
-    fn only_flush(&self) -> Option<SearchedFlush> {
-        self.flushes.first_key_value().map(|(&(bucket, _), &commit)| (bucket, commit))
-    }
-
-    /// Searches a file that has the columns of a table.
-    pub(crate) fn search_columns(
+    fn search_columns(
         &self,
         segment: &v1::Segment,
         metadata: &ParquetMetaData,
@@ -97,13 +89,9 @@ impl RawSearch<'_> {
         newest: &mut NewestEvents<v1::StoredEvent>,
     ) -> Result<(), FormatError> {
         let (head, columns) = read_columns(metadata)?;
-        let origins: Vec<Option<SearchedFlush>> = if is_table(segment) {
-            let index = TableIndex::read(metadata, columns.clone(), segment, head.shards)?;
-            let searched = |flush: FlushId| Some((flush.0, *self.flushes.get(&flush)?));
-            index.origins.iter().map(|origin| searched(origin.flush)).collect()
-        } else {
-            vec![self.only_flush()]
-        };
+        let index = TableIndex::read(metadata, columns.clone(), segment, head.shards)?;
+        let searched = |flush: FlushId| Some((flush.0, *self.flushes.get(&flush)?));
+        let origins: Vec<Option<SearchedFlush>> = index.origins.iter().map(|origin| searched(origin.flush)).collect();
         let mut places = NewestEvents::new(self.search.limit);
         for (at, group) in metadata.row_groups().iter().enumerate() {
             if self.allowance.is_stopped() {
@@ -200,11 +188,8 @@ impl GroupSearch<'_> {
         let producers: Vec<ProducerId> = producers.iter().map(parse_producer).collect::<Result<_, _>>()?;
         let seqs = self.integers(TableColumn::Seq, &rows)?;
         let shards = self.integers(TableColumn::Shard, &rows)?;
-        let (positions, origins) = if self.position(TableColumn::Origin).is_some() {
-            (self.integers(TableColumn::Position, &rows)?, self.integers(TableColumn::Origin, &rows)?)
-        } else {
-            (self.positions_in_blocks(&rows)?, vec![0; rows.len()])
-        };
+        let positions = self.integers(TableColumn::Position, &rows)?;
+        let origins = self.integers(TableColumn::Origin, &rows)?;
         for (at, (&row, &time_ms)) in rows.iter().zip(&times).enumerate() {
             let flush = self.origins.get(origins[at] as usize).ok_or("an event has no origin")?;
             // A forgotten event has no position.
@@ -226,25 +211,6 @@ impl GroupSearch<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Returns the position of each of these rows in its block plus one. In format 2, the rows of a block follow each other.
-    fn positions_in_blocks(&self, rows: &[u32]) -> Result<Vec<u64>, FormatError> {
-        let all: Vec<u32> = (0..rows.last().map_or(0, |last| last + 1)).collect();
-        let producers = read_texts(
-            &self.chunk(TableColumn::Producer)?,
-            &ranges(all.iter().copied()),
-            &mut Dictionary::default(),
-            0,
-        )?;
-        let seqs = self.integers(TableColumn::Seq, &all)?;
-        let shards = self.integers(TableColumn::Shard, &all)?;
-        let block_of = |row: usize| (producers.get(row), shards[row], seqs[row]);
-        let mut positions = vec![1; all.len()];
-        for row in (1..all.len()).filter(|&row| block_of(row - 1) == block_of(row)) {
-            positions[row] = positions[row - 1] + 1;
-        }
-        Ok(rows.iter().map(|&row| positions[row as usize]).collect())
     }
 
     /// Returns whether the statistics allow a matching event.

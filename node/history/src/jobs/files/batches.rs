@@ -55,10 +55,6 @@ impl<'a> ShardBatches<'a> {
         self.batches.len()
     }
 
-    pub(crate) fn batch(&self, at: usize) -> &ShardBatch {
-        &self.batches[at]
-    }
-
     /// Returns the data of a batch, its schema, and its shards.
     pub(crate) async fn get(
         &self,

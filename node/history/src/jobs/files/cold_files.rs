@@ -132,7 +132,7 @@ pub(crate) async fn rewrite_cold(
     };
     let mut output = ColdOutput::new(context, kind);
     let footer = file.footer.clone();
-    // The merge takes the new files for converted.
+    // A table without an index has all sites, and its copies will count as parts.
     let sites = if is_part(segment) {
         footer.sites().map(str::to_owned).collect()
     } else {

@@ -111,10 +111,6 @@ impl<'a> ColdOutput<'a> {
     pub(crate) fn divide(&mut self, sites: BTreeMap<String, u64>, division: Division) -> Vec<String> {
         let small = sites.iter().filter(|(_, events)| **events < SMALL_SITE_EVENTS);
         self.small_sites = small.map(|(site, _)| site.clone()).collect();
-        // 0.5.0 opens all files of a day.
-        if self.context.settings.may_go_back {
-            return sites.into_keys().collect();
-        }
         let is_large = sites.values().sum::<u64>() > self.limit.events;
         let has_lanes = is_large || sites.len() > SITES_WITHOUT_LANES || division == Division::ByLane;
         let has_sizes = (is_large || sites.len() > FEW_SITES) && division == Division::ForQueries;
@@ -205,12 +201,13 @@ impl<'a> ColdOutput<'a> {
             }
             ColdKind::Month { last_day } => (ObjectPath::ColdMonth(name(last_day)), 0),
         };
-        let mut segment = v1::Segment { expires_with_day_s, ..encoded.to_segment(&path.to_string()) };
-        if !self.context.settings.may_go_back {
-            segment.site_hashes = site_hashes;
-            segment.first_bucket_s = first.as_unix_seconds();
-            segment.last_bucket_s = last.as_unix_seconds();
-        }
+        let segment = v1::Segment {
+            expires_with_day_s,
+            site_hashes,
+            first_bucket_s: first.as_unix_seconds(),
+            last_bucket_s: last.as_unix_seconds(),
+            ..encoded.to_segment(&path.to_string())
+        };
         self.context.segments().put(&segment.path, encoded.bytes).await?;
         self.written.push((segment, buckets.into_iter().map(DayStart::of).collect()));
         Ok(())

@@ -9,8 +9,6 @@ use crate::catalog::{DayDivision, DayHistory};
 use crate::format::cold::{ColdFooter, ColdRequest};
 use crate::format::scan::{Footer, Selection};
 use crate::jobs::JobError;
-use crate::legacy::rows::recount::RawInput;
-use crate::reader::archive::ArchiveReader;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -27,28 +25,24 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Number of buckets whose raw events are in memory at once. Each may take some hundred megabytes.
-const RAW_PARALLEL: usize = 2;
-
 /// Inputs with one schema. They become segments with this schema.
 #[derive(Debug)]
 pub(crate) struct InputGroup {
     pub(crate) schema: Arc<Schema>,
     pub(crate) inputs: Vec<SegmentInput>,
-    pub(crate) raw: Vec<RawInput>,
     /// Cold tables, each with the division of the day that is read from it.
     pub(crate) cold: Vec<(ColdFooter, DayDivision)>,
-    /// Approximate number of rows that `raw` and `cold` yield.
-    pub(crate) raw_rows: u64,
+    /// Approximate number of rows that `cold` yields.
+    cold_rows: u64,
 }
 
 impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
-        Self { schema, inputs: Vec::new(), raw: Vec::new(), cold: Vec::new(), raw_rows: 0 }
+        Self { schema, inputs: Vec::new(), cold: Vec::new(), cold_rows: 0 }
     }
 
     pub(crate) fn rows(&self) -> u64 {
-        self.inputs.iter().map(|input| input.segment.rows).sum::<u64>() + self.raw_rows
+        self.inputs.iter().map(|input| input.segment.rows).sum::<u64>() + self.cold_rows
     }
 }
 
@@ -57,30 +51,14 @@ impl InputGroup {
 pub(crate) struct SegmentInput {
     pub(crate) footer: Footer,
     pub(crate) segment: v1::Segment,
-    /// Selections of rows. No two of them select the same row.
-    pub(crate) picks: Vec<RowPick>,
-    /// Leaves out the segment if it is damaged.
-    pub(crate) optional: bool,
-}
-
-/// Selection of rows and facts to copy.
-#[derive(Clone, Debug)]
-pub(crate) struct RowPick {
     pub(crate) selection: Selection,
-    /// Copies only the number of duplicate events out of the facts. Raw events do not contain it.
-    pub(crate) duplicates_only: bool,
 }
 
 impl SegmentInput {
     /// Selects a whole segment.
     pub(crate) fn whole(footer: Footer, segment: &v1::Segment) -> Self {
         let selection = Selection::everything(footer.schema());
-        Self {
-            footer,
-            segment: segment.clone(),
-            picks: vec![RowPick { selection, duplicates_only: false }],
-            optional: false,
-        }
+        Self { footer, segment: segment.clone(), selection }
     }
 }
 
@@ -113,10 +91,10 @@ impl LoadedInputs {
 }
 
 #[derive(Default)]
-pub(crate) struct LoadedPart {
+struct LoadedPart {
     of_days: bool,
-    pub(crate) buckets: Vec<Arc<Frame>>,
-    pub(crate) facts: Vec<((String, BucketStart, ShardId), SiteFacts)>,
+    buckets: Vec<Arc<Frame>>,
+    facts: Vec<((String, BucketStart, ShardId), SiteFacts)>,
 }
 
 #[derive(Clone, Debug)]
@@ -142,20 +120,9 @@ impl InputLoader {
         shards: &Range<u32>,
     ) -> Result<LoadedInputs, JobError> {
         let mut loaded = LoadedInputs::default();
-        let picks = group.inputs.iter().flat_map(|input| input.picks.iter().map(move |pick| (input, pick)));
-        let picks: Vec<(SegmentInput, RowPick)> = picks
-            .map(|(input, pick)| (SegmentInput { picks: Vec::new(), ..input.clone() }, pick.clone()))
-            .collect();
-        let inputs = stream::iter(picks).map(|(input, pick)| self.load_pick(input, pick, shards.clone()));
+        let inputs = stream::iter(group.inputs.clone()).map(|input| self.load_input(input, shards.clone()));
         let mut inputs = inputs.buffered(self.parallel);
         while let Some(part) = inputs.try_next().await? {
-            loaded.add(part);
-        }
-        let archive = ArchiveReader::default();
-        let raw =
-            stream::iter(group.raw.clone()).map(|raw| self.raw(&archive, raw, &group.schema, shards.clone()));
-        let mut raw = raw.buffered(RAW_PARALLEL);
-        while let Some(part) = raw.try_next().await? {
             loaded.add(part);
         }
         for (footer, day_rows) in &group.cold {
@@ -170,7 +137,7 @@ impl InputLoader {
         for segment in day.form().cold_tables() {
             let footer = self.segment_store.cold_footer(segment).await?;
             let group = group_of(&mut groups, footer.schema());
-            group.raw_rows += segment.rows;
+            group.cold_rows += segment.rows;
             group.cold.push((footer, day.division()));
         }
         Ok(groups)
@@ -198,27 +165,13 @@ impl InputLoader {
         Ok(part)
     }
 
-    async fn load_pick(
-        &self,
-        input: SegmentInput,
-        pick: RowPick,
-        shards: Range<u32>,
-    ) -> Result<LoadedPart, JobError> {
+    async fn load_input(&self, input: SegmentInput, shards: Range<u32>) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let wanted = shards.clone().filter_map(|shard| count.shard(shard)).collect();
-        let selection = Selection { shards: Some(wanted), ..pick.selection };
-        let mut rows = match self.segment_store.rows(&input.footer, &selection).await {
-            Err(error) if input.optional && error.is_damage() => {
-                tracing::warn!(%error, "skipped a damaged segment");
-                return Ok(LoadedPart::default());
-            }
-            other => other?,
-        };
+        let selection = Selection { shards: Some(wanted), ..input.selection };
+        let mut rows = self.segment_store.rows(&input.footer, &selection).await?;
         Ok(work::run_on_own_thread(move || {
             rows.facts.retain(|facts| shards.contains(&facts.shard.get()));
-            if pick.duplicates_only {
-                only_duplicates(&mut rows.facts);
-            }
             let keep = |_: BucketStart, shard: ShardId| shards.contains(&shard.get());
             let buckets = rows.to_buckets(count, Some(&keep)).into_iter().map(Arc::new).collect();
             LoadedPart { of_days: input.footer.has_day_rows(), buckets, facts: named(&rows) }
@@ -238,34 +191,26 @@ impl InputLoader {
     }
 }
 
-fn only_duplicates(facts: &mut Vec<FactsRow>) {
-    for row in facts.iter_mut() {
-        row.facts = SiteFacts { duplicate: row.facts.duplicate, ..SiteFacts::default() };
-    }
-    facts.retain(|row| row.facts.duplicate > 0);
-}
-
-pub(crate) fn named(rows: &SegmentRows) -> Vec<((String, BucketStart, ShardId), SiteFacts)> {
+fn named(rows: &SegmentRows) -> Vec<((String, BucketStart, ShardId), SiteFacts)> {
     let name = |row: &FactsRow| (rows.sites[row.site as usize].clone(), row.bucket, row.shard);
     rows.facts.iter().map(|row| (name(row), row.facts.clone())).collect()
 }
 
-/// Frames of a bucket and a range of shards, recounted from blocks.
+/// Frames of a bucket, recounted from blocks.
 pub(crate) struct Recount {
     bucket: BucketStart,
-    pub(crate) rules: ShardRules,
-    pub(crate) shards: Range<u32>,
+    rules: ShardRules,
     made: BTreeMap<ShardId, Shard>,
 }
 
 impl Recount {
-    pub(crate) fn new(bucket: BucketStart, rules: ShardRules, shards: Range<u32>) -> Self {
-        Self { bucket, rules, shards, made: BTreeMap::new() }
+    pub(crate) fn new(bucket: BucketStart, rules: ShardRules) -> Self {
+        Self { bucket, rules, made: BTreeMap::new() }
     }
 
     /// Counts these blocks, each once.
     pub(crate) fn add(mut self, blocks: &[v1::Block]) -> Result<Self, JobError> {
-        for block in blocks.iter().filter(|block| self.shards.contains(&block.shard)) {
+        for block in blocks {
             let unreadable = |source| JobError::Block { bucket: self.bucket, source };
             let id = BlockId::of(block, self.rules.shards).map_err(unreadable)?;
             let shard = self.made.entry(id.shard).or_insert_with(|| Shard::new(id.shard, self.rules.clone()));

@@ -1,4 +1,4 @@
-//! Writes rows, a batch of shards at a time: for `tidemark segments`, and for the days of old stores.
+//! Writes rows, a batch of shards at a time: for `tidemark segments`, and for frozen days.
 //!
 //! Owns: the names of these segments, and storing them.
 //! Does not own: the batches (`batches`), adding up (`sums`), the format (`format::rows`).

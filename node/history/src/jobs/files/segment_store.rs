@@ -7,9 +7,8 @@ use crate::catalog::CatalogSettings;
 use crate::format::SegmentError;
 use crate::format::cold::{ColdFooter, ColdPlan, ColdRequest, ColdRows};
 use crate::format::scan::{Footer, ReadPlan, Selection};
-use crate::format::table::{ArchivedBlocks, StoredTable, read_events, read_table};
+use crate::format::table::{ArchivedBlocks, StoredTable, read_events, read_table, read_visible_blocks};
 use crate::reader::archive::ArchiveReader;
-use crate::reader::raw::read_raw;
 use crate::store::retry::{Backoff, RetryError, RetryPolicy, retry};
 use crate::store::{Store, StoreError};
 use bytes::Bytes;
@@ -54,7 +53,8 @@ impl ObjectError {
             Self::Store(RetryError::Failed(error)) => {
                 matches!(error, StoreError::NotFound(_) | StoreError::Short { .. })
             }
-            Self::Store(RetryError::GaveUp { .. } | RetryError::Cancelled) => false,
+            Self::Store(RetryError::GaveUp { .. } | RetryError::Cancelled)
+            | Self::Segment(SegmentError::Unconverted { .. }) => false,
             Self::Segment(_) | Self::Shards { .. } => true,
         }
     }
@@ -159,11 +159,11 @@ impl SegmentStore {
         Ok(work::run_on_own_thread(move || plan.read(fetched)).await?)
     }
 
-    /// Reads all blocks of a raw segment or a table, without forgotten events.
+    /// Reads all blocks of a table, without forgotten events.
     pub(crate) async fn blocks(&self, segment: &v1::Segment) -> Result<Vec<v1::Block>, ObjectError> {
         let bytes = self.get(&segment.path).await?;
         let segment = segment.clone();
-        Ok(work::run_on_own_thread(move || read_raw(&segment, &bytes)).await?)
+        Ok(work::run_on_own_thread(move || read_visible_blocks(&segment, &bytes)).await?)
     }
 
     /// Reads the blocks that a flush has committed, with all events that count.

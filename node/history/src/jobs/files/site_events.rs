@@ -3,9 +3,10 @@
 use super::ObjectError;
 use super::segment_store::SegmentStore;
 use crate::catalog::part::has_buckets;
-use crate::format::scan::{ColumnNames, Selection};
+use crate::day::DayStart;
+use crate::format::scan::{ColumnNames, ReadPlan, Selection};
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use tidemark_model::data::event_table::EventTable;
@@ -15,8 +16,10 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Tables that are read at once.
+/// Pieces that are read at once.
 const PARALLEL: usize = 2;
+/// Events above which a table is read one row group at a time. A merged table may be larger than the memory of this node.
+const WHOLE_TABLE_EVENTS: u64 = 1 << 18;
 
 /// Facts by site and bucket.
 pub(crate) type Receipts = BTreeMap<String, BTreeMap<BucketStart, SiteFacts>>;
@@ -36,27 +39,36 @@ pub(crate) struct SiteEvents<'a> {
     pub(crate) names: ColumnNames,
 }
 
-/// The chosen part of one table.
+/// The chosen part of one table, or of one of its row groups.
 pub(crate) struct TableEvents {
     pub(crate) groups: Vec<EventTable>,
     pub(crate) receipts: Receipts,
 }
 
+impl TableEvents {
+    pub(crate) fn event_count(&self) -> u64 {
+        self.groups.iter().map(|group| group.site.len() as u64).sum()
+    }
+}
+
 impl SiteEvents<'_> {
+    /// Chooses all events of a day.
+    pub(crate) fn all_sites(day: DayStart, names: ColumnNames) -> Self {
+        Self { site: None, buckets: BucketStart::containing(day.time())..BucketStart::containing(day.end()), names }
+    }
+
     pub(crate) fn read<'a>(
         &'a self,
         store: &'a SegmentStore,
         mut tables: Vec<v1::Segment>,
     ) -> BoxStream<'a, Result<TableEvents, ObjectError>> {
         tables.retain(|table| has_buckets(table, &self.buckets));
-        stream::iter(tables).map(|table| self.read_table(store, table)).buffered(PARALLEL).boxed()
+        let plans = stream::iter(tables).map(|table| self.plan(store, table)).buffered(PARALLEL);
+        let pieces = plans.map_ok(|pieces| stream::iter(pieces).map(Ok)).try_flatten();
+        pieces.map_ok(|piece| self.read_piece(store, piece)).try_buffered(PARALLEL).boxed()
     }
 
-    pub(crate) async fn read_table(
-        &self,
-        store: &SegmentStore,
-        table: v1::Segment,
-    ) -> Result<TableEvents, ObjectError> {
+    async fn plan(&self, store: &SegmentStore, table: v1::Segment) -> Result<Vec<TablePiece>, ObjectError> {
         let footer = store.footer(&table).await?;
         let selection = Selection {
             sites: self.site.map(|site| footer.spellings(site)),
@@ -64,12 +76,29 @@ impl SiteEvents<'_> {
             to: self.buckets.end,
             ..Selection::everything(footer.schema())
         };
-        let plan = footer.plan(&selection);
+        let plans: Vec<ReadPlan> = if table.rows <= WHOLE_TABLE_EVENTS {
+            vec![footer.plan(&selection)]
+        } else {
+            (0..footer.row_groups()).map(|group| footer.plan(&selection).only_group(group).0).collect()
+        };
         let mut receipts = Receipts::new();
         add_receipts(&mut receipts, &store.rows(&footer, &Selection { rows: false, ..selection }).await?);
-        let parts = store.ranges(&table.path, &plan.event_ranges()).await?;
+        let piece = |plan| TablePiece { path: table.path.clone(), plan, receipts: std::mem::take(&mut receipts) };
+        Ok(plans.into_iter().map(piece).collect())
+    }
+
+    async fn read_piece(&self, store: &SegmentStore, piece: TablePiece) -> Result<TableEvents, ObjectError> {
+        let TablePiece { path, plan, receipts } = piece;
+        let parts = store.ranges(&path, &plan.event_ranges()).await?;
         let names = self.names.clone();
         let groups = work::run_on_own_thread(move || plan.read_events(&names, parts)).await?;
         Ok(TableEvents { groups, receipts })
     }
+}
+
+/// One read of a table. The first piece has the receipts of all.
+struct TablePiece {
+    path: String,
+    plan: ReadPlan,
+    receipts: Receipts,
 }

@@ -16,7 +16,7 @@ mod cold;
 use super::files::ObjectError;
 use super::files::site_events::SiteEvents;
 use super::merge::compacted;
-use super::steps::day::check_damage;
+use super::steps::day::{check_damage, check_files};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
@@ -24,16 +24,13 @@ use crate::catalog::part::time_range;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
 use crate::format::scan::ColumnNames;
-use crate::format::table::{TableWriter, is_table};
-use crate::legacy::forget::{RewrittenSegments, keep_markers, rewrite_raw, times_in_raw};
-use crate::legacy::rows::upkeep::forget_in_rows;
+use crate::format::table::TableWriter;
 use cold::{find_in_day, forget_in_cold, forget_in_day};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -50,8 +47,6 @@ pub struct ForgetRequest {
     pub site: String,
     /// Hash of the visitor, not 0.
     pub visitor: u64,
-    /// Schema for the columns of new raw segments. A table keeps its own.
-    pub schema: Arc<Schema>,
     /// Only counts the events.
     pub dry_run: bool,
 }
@@ -81,7 +76,7 @@ type TimesBySegment = BTreeMap<String, BTreeSet<i64>>;
 /// Removes a visitor from all stored events.
 ///
 /// # Errors
-/// See [`JobError`]. A damaged day is reported after all others are done. Repeat the call: it skips what is done.
+/// See [`JobError`]. A damaged or unconverted day is reported after all others are done. Repeat the call: it skips what is done.
 pub fn forget<'a>(
     context: &'a JobContext,
     request: &'a ForgetRequest,
@@ -94,7 +89,7 @@ pub fn forget<'a>(
         for day in days {
             match forget_on(context, day, request).await {
                 Ok(of_day) => report.add(of_day),
-                Err(error) if error.is_damage() || matches!(error, JobError::Busy) => {
+                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) => {
                     _ = failed.get_or_insert(error)
                 }
                 Err(error) => return Err(error),
@@ -138,6 +133,7 @@ async fn without_visitor(
     times: &mut TimesBySegment,
 ) -> Result<(ForgetReport, Option<DayRecord>), JobError> {
     let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
+    check_files(day)?;
     let mut before = day.event_files();
     let mut is_in_cold = false;
     if let DayForm::Compacted { .. } = day.form() {
@@ -158,21 +154,17 @@ async fn without_visitor(
     }
     // Nodes replace a large day every few minutes, so a merge of all its commits would lose each race.
     let buckets = containing_buckets(&times);
-    let has_rows = day.has_rows();
-    let day = &day.with_commits(|commit| has_rows || buckets.contains(&commit.bucket()));
+    let day = &day.with_commits(|commit| buckets.contains(&commit.bucket()));
     let mut record = match day.record().filter(|_| day.open_buckets().next().is_none()) {
         Some(record) => record.clone(),
         None => compacted(context, day).await?,
     };
     let rewritten = rewrite_all(context, day, &record.event_files(), request, &times).await?;
     let report = rewritten.report(&record, has_excerpts);
-    record.map_raw_events(|raw| Some(rewritten.raw.get(&raw.path).map_or(raw, |new| &new.segment).clone()));
     replace_tables(&mut record, &rewritten.tables);
-    forget_in_rows(context, &mut record, &rewritten.tables).await?;
     if let DayForm::Compacted { .. } = record.form {
         forget_in_day(context, &mut record, request).await?;
     }
-    keep_markers(context, &rewritten.raw).await?;
     Ok((report, Some(record)))
 }
 
@@ -186,11 +178,7 @@ async fn times_in_all(
     let unread: Vec<v1::Segment> =
         segments.iter().filter(|segment| !cached.contains_key(&segment.path)).cloned().collect();
     let reads = stream::iter(unread).map(|segment| async move {
-        let times = if is_table(&segment) {
-            times_in_table(context, segment.clone(), request).await?
-        } else {
-            times_in_raw(context, &segment, request).await?
-        };
+        let times = times_in_table(context, segment.clone(), request).await?;
         Ok::<_, JobError>((segment.path, times))
     });
     let mut reads = reads.buffered(PARALLEL);
@@ -207,9 +195,13 @@ async fn times_in_table(
 ) -> Result<BTreeSet<i64>, ObjectError> {
     let buckets = BucketStart::containing(EventTime::EPOCH)..BucketStart::containing(EventTime::MAX);
     let chosen = SiteEvents { site: Some(&request.site), buckets, names: ColumnNames::default() };
-    let groups = chosen.read_table(context.segments(), table).await?.groups;
-    let events = groups.iter().flat_map(|group| group.visitor.iter().zip(&group.time_ms));
-    Ok(events.filter_map(|(&visitor, &time)| (visitor == request.visitor).then_some(time)).collect())
+    let mut times = BTreeSet::new();
+    let mut reads = chosen.read(context.segments(), vec![table]);
+    while let Some(piece) = reads.try_next().await? {
+        let events = piece.groups.iter().flat_map(|group| group.visitor.iter().zip(&group.time_ms));
+        times.extend(events.filter_map(|(&visitor, &time)| (visitor == request.visitor).then_some(time)));
+    }
+    Ok(times)
 }
 
 /// Rewrites the segments that have events at these times. A view and its mark can be in different segments. A dry run writes nothing.
@@ -223,17 +215,9 @@ async fn rewrite_all(
     let buckets = containing_buckets(times);
     let mut rewritten = RewrittenDay::default();
     for segment in segments.iter().filter(|segment| has_any(segment, &buckets)) {
-        if is_table(segment) {
-            let Some((table, events)) =
-                rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await?
-            else {
-                continue;
-            };
+        if let Some((table, events)) = rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await? {
             rewritten.tables.insert(segment.path.clone(), table);
             rewritten.events.push((segment.clone(), events));
-        } else if let Some(raw) = rewrite_raw(context, segment.clone(), request, Arc::clone(times)).await? {
-            rewritten.events.push((segment.clone(), raw.removed.len() as u64));
-            rewritten.raw.insert(segment.path.clone(), raw);
         }
     }
     Ok(rewritten)
@@ -272,7 +256,6 @@ async fn rewrite_table(
 #[derive(Default)]
 struct RewrittenDay {
     tables: ReplacedTables,
-    raw: RewrittenSegments,
     /// Old segments, each with the number of these events.
     events: Vec<(v1::Segment, u64)>,
 }

@@ -1,6 +1,6 @@
 //! The first step of the merge: commits become runs, and a replacement takes their place.
 //!
-//! A day of an old store that has rows keeps that form (`legacy`).
+//! A frozen day keeps its form.
 //!
 //! Invariant: a block counts once afterwards, also if a writer has committed it twice.
 
@@ -8,19 +8,18 @@ use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
 use crate::jobs::files::cold_output::Division;
-use crate::jobs::files::inputs::by_schema;
 use crate::jobs::rebuild::with_earlier_rebuilds;
-use crate::jobs::steps::cold_day::{ColdSource, make_cold_day};
+use crate::jobs::steps::cold_day::make_cold_day;
 use crate::jobs::steps::day::{
-    check_damage_except, collect_sites, covered_blocks, open_queried, put_coverage,
+    check_damage_except, check_files, collect_sites, covered_blocks, open_queried, put_coverage,
 };
 use crate::jobs::steps::replace::{
     MAX_ATTEMPTS, ReplaceAttempt, check_new_segments, is_outdated, replace, replace_checked,
 };
 use crate::jobs::steps::tables::{Runs, with_tables};
 use crate::jobs::{JobContext, JobError, restore_coverage};
-use crate::legacy::repeated_blocks::without_repeated_blocks;
-use crate::legacy::rows::upkeep::compacted_rows;
+use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
+use crate::jobs::frozen::compacted_rows;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -98,6 +97,7 @@ pub fn repair(
                 day.commits().next().is_some() || !day.form().five_minutes().is_empty()
             };
             let Some(committed) = history.day(day).filter(has_inputs) else { return Ok(None) };
+            check_files(committed)?;
             if let Some(record) = committed.record()
                 && context.catalog.day_coverage(day).await.is_err_and(|error| error.is_damage())
             {
@@ -119,23 +119,16 @@ pub fn repair(
     })
 }
 
-/// Returns true if a day has only tables. The cold tables of 0.3.0, whose records have no limit on values, may be wrong and are made again.
+/// Returns true if the commits of a day become runs beside its parts.
 fn takes_runs(day: &DayHistory) -> bool {
-    !day.has_rows()
-        && match day.form() {
-            DayForm::Commits | DayForm::Expired => true,
-            DayForm::Compacted { .. } => day.record().is_some_and(|record| record.value_limit.is_some()),
-            DayForm::Cold { .. } | DayForm::Rows { .. } | DayForm::DayRows { .. } => false,
-        }
+    !matches!(day.form(), DayForm::Cold { .. } | DayForm::Rows { .. })
 }
 
 /// Returns a record with new files for all events that the day has outside of cold tables.
 async fn remade(context: &JobContext, day: &DayHistory) -> Result<DayRecord, JobError> {
     let record = match day.form() {
         DayForm::Cold { cold } => with_late_parts(context, day, cold).await?,
-        _ if day.has_rows() => {
-            compacted_rows(context, day, &by_schema(open_queried(context, day, false).await?)).await?
-        }
+        DayForm::Rows { .. } => compacted_rows(context, day).await?,
         form => {
             let tables = [form.five_minutes(), &committed_tables(day)].concat();
             let record = with_tables(context, day.next_record(), tables).await?;
@@ -151,12 +144,10 @@ async fn with_late_parts(
     day: &DayHistory,
     cold: &[v1::Segment],
 ) -> Result<DayRecord, JobError> {
-    let commits = by_schema(open_queried(context, day, false).await?);
+    let commits = open_queried(context, day).await?;
     let mut record = day.next_record();
     record.add_sites(collect_sites(&commits, |_| true));
-    let sources: Vec<ColdSource> =
-        commits.into_iter().map(|group| ColdSource::from_commits(group, day)).collect();
-    let late = make_cold_day(context, day.start(), &sources, Division::ForMerge).await?;
+    let late = make_cold_day(context, day.start(), &commits, Division::ForMerge).await?;
     record.form = DayForm::Cold { cold: [cold, &late].concat() };
     Ok(record)
 }

@@ -6,7 +6,7 @@
 use super::parts::{MonthMove, PartMerge};
 use super::schedule::{Schedule, Step, count_events, replaced_at};
 use crate::catalog::part::Lanes;
-use crate::catalog::{DayForm, DayRecord, History};
+use crate::catalog::{DayForm, History};
 use crate::day::DayStart;
 use crate::jobs::files::cold_files::ColdKind;
 use crate::jobs::files::cold_output::{Division, PartLimit};
@@ -28,7 +28,7 @@ struct NamedCold<'a> {
     segment: &'a v1::Segment,
     kind: ColdKind,
     days: Vec<DayStart>,
-    /// None of these days is damaged, or has its raw events.
+    /// None of these days is damaged, awaits its conversion, or has its raw events.
     can_merge: bool,
 }
 
@@ -55,7 +55,7 @@ pub(super) fn month_step(history: &History, schedule: &Schedule) -> Option<Step>
             .map(|(_, days)| merge(days))
             .collect(),
         Some(_) if !schedule.owns(through, None, events) => Vec::new(),
-        Some(_) if events <= schedule.step_events() || schedule.may_go_back => vec![merge(&due)],
+        Some(_) if events <= schedule.step_events() => vec![merge(&due)],
         Some(mixed) => mixed
             .iter()
             .map(|table| PartMerge::new(vec![table.segment.clone()], table.kind, Division::ByLane))
@@ -78,6 +78,11 @@ fn waits_since(history: &History, schedule: &Schedule, first: DayStart) -> Event
 /// Returns the first and the last day of the next move.
 fn due_days(history: &History, schedule: &Schedule) -> Option<(DayStart, DayStart)> {
     let expired = DayStart::containing(schedule.now.minus(schedule.keep_raw)).previous()?;
+    // The converter begins with the newest day, and the second half of a local day must not move before the first.
+    let mut unconverted = history.all_days().filter(|day| !day.is_converted()).map(|day| day.start());
+    if unconverted.any(|day| day <= expired && !schedule.skipped.contains(&day) && history.damage_of(day).is_empty()) {
+        return None;
+    }
     let is_ready = |day: &DayStart| {
         *day <= expired && !will_become_cold(history, *day) && history.damage_of(*day).is_empty()
     };
@@ -98,13 +103,7 @@ fn due_days(history: &History, schedule: &Schedule) -> Option<(DayStart, DayStar
 }
 
 fn will_become_cold(history: &History, day: DayStart) -> bool {
-    history.day(day).is_some_and(|day| match day.form() {
-        DayForm::Commits | DayForm::Compacted { .. } => true,
-        DayForm::Rows { .. } | DayForm::DayRows { .. } => {
-            day.record().is_some_and(DayRecord::has_all_raw_events)
-        }
-        DayForm::Cold { .. } | DayForm::Expired => false,
-    })
+    history.day(day).is_some_and(|day| matches!(day.form(), DayForm::Commits | DayForm::Compacted { .. }))
 }
 
 /// Returns the merge of these parts of days, and perhaps of the small parts that their month has already.
@@ -152,7 +151,7 @@ fn named_cold_tables(history: &History, first: DayStart, through: DayStart) -> V
     let mut tables: BTreeMap<&str, NamedCold<'_>> = BTreeMap::new();
     for day in history.all_days().filter(|day| naming.contains(&day.start().time())) {
         let can_merge =
-            matches!(day.form(), DayForm::Cold { .. }) && history.damage_of(day.start()).is_empty();
+            matches!(day.form(), DayForm::Cold { .. }) && day.is_converted() && history.damage_of(day.start()).is_empty();
         for segment in day.form().cold_tables() {
             let Some(kind) = ColdKind::of(segment).filter(|kind| around.contains(&kind.day().time())) else {
                 continue;

@@ -10,7 +10,6 @@ use crate::format::SegmentError;
 use crate::format::cold::{LocalDay, OldEvents, SectionReader, Slice, SliceBuilder, SliceHead};
 use crate::jobs::files::cold_files::{ColdChange, ColdFile, ColdKind, WrittenCold, count_by_site};
 use crate::jobs::files::cold_output::{ColdOutput, Division};
-use crate::jobs::files::segment_store::ObjectError;
 use crate::jobs::steps::replace::{ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +18,6 @@ use std::sync::Arc;
 use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
-use tidemark_server::work;
 
 /// Reason in the record of a replacement that moves days into their month.
 pub(super) const MONTH_REASON: &str = "month";
@@ -113,20 +111,15 @@ impl<'a> Merger<'a> {
         merger.finish().await
     }
 
-    /// Returns the new parts, after a check that their stored footers have all events of each site. A converted month has no raw events
-    /// to repair it from, so all of it is read back.
-    async fn finish(mut self) -> Result<Vec<WrittenCold>, JobError> {
+    /// Returns the new parts, after a check that their stored footers have all events of each site.
+    async fn finish(self) -> Result<Vec<WrittenCold>, JobError> {
         let mut written = self.merged.finish().await?;
         written.extend(self.waiting.finish().await?);
         let parts: Vec<v1::Segment> = written.iter().map(|(part, _)| part.clone()).collect();
-        let mut parts = ColdFile::open_all(self.context.segments(), &parts).await?;
+        let parts = ColdFile::open_all(self.context.segments(), &parts).await?;
         let stored = count_by_site(&parts);
-        let converts_month = self.merge.month.is_none() && self.days.is_empty();
         for (site, events) in self.expected {
-            if stored.get(&site).copied().unwrap_or(0) != events
-                || converts_month
-                    && content_hash(&mut parts, &site).await? != content_hash(&mut self.months, &site).await?
-            {
+            if stored.get(&site).copied().unwrap_or(0) != events            {
                 return Err(JobError::Miscounted { day: self.merge.kind.day(), site });
             }
         }
@@ -227,21 +220,6 @@ impl<'a> Merger<'a> {
             form => form,
         })
     }
-}
-
-/// Returns a hash of a site's slices, whichever files have them.
-async fn content_hash(files: &mut [ColdFile<'_>], site: &str) -> Result<u64, ObjectError> {
-    let mut sum = 0_u64;
-    for file in files {
-        let Some(mut section) = file.section(site).await? else { continue };
-        let add = move || {
-            (0..section.heads().len()).try_fold(sum, |sum, at| {
-                section.slice(at).map(|slice| sum.wrapping_add(slice.content_hash()))
-            })
-        };
-        sum = work::run(add).await?;
-    }
-    Ok(sum)
 }
 
 /// Identity that visitors get in place of their hashes.

@@ -4,7 +4,7 @@ use super::months::{month_due_since, month_step};
 use super::parts::PartMerge;
 use super::schedule::{MANY_EVENTS, Schedule, Step, Work, count_events, replaced_at};
 use crate::catalog::commit::CommitRecord;
-use crate::catalog::part::{Lanes, is_part};
+use crate::catalog::part::Lanes;
 use crate::catalog::{DayForm, DayHistory, History};
 use crate::day::DayStart;
 use crate::jobs::files::cold_files::ColdKind;
@@ -31,19 +31,16 @@ const IMPORT_REST: Duration = Duration::from_mins(10);
 
 type Commits<'a> = Vec<&'a Arc<CommitRecord>>;
 
-/// Returns the next step of each day, the oldest first, and then that of a month. Old files are converted when nothing else is due.
+/// Returns the next step of each day, the oldest first, and then that of a month. A day waits for its conversion.
 pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
     let days = || history.all_days().filter(|day| !schedule.skipped.contains(&day.start()));
     let is_whole = |day: DayStart| history.damage_of(day).is_empty();
     let mut steps: Vec<Step> =
-        days().filter_map(|day| day_step(day, schedule)).filter(|step| is_whole(step.day)).collect();
+        days().filter(|day| day.is_converted()).filter_map(|day| day_step(day, schedule)).filter(|step| is_whole(step.day)).collect();
     // A visitor would count twice if the events of a day went into its month one after the other.
     let mut expired = days().filter(|day| schedule.has_expired(day.start()));
     if expired.all(|day| due_commits(day, schedule).is_empty() || !is_whole(day.start())) {
         steps.extend(month_step(history, schedule));
-    }
-    if steps.is_empty() && !schedule.may_go_back && history.damaged().is_empty() {
-        steps.extend(days().rev().find_map(|day| conversion_step(day, schedule)));
     }
     steps
 }
@@ -60,7 +57,7 @@ fn days_due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
         !due_commits(day, &schedule).is_empty()
             || replaced_at(day) <= now && runs_step(day, &schedule).is_some()
     };
-    let days: Vec<_> = history.all_days().filter(|day| is_due(day, schedule.now)).collect();
+    let days: Vec<_> = history.all_days().filter(|day| day.is_converted() && is_due(day, schedule.now)).collect();
     let mut before = days.first()?.start().time();
     let mut since = schedule.now;
     // A step stays due until it is taken, so a bisection finds the moment.
@@ -100,9 +97,6 @@ fn due_commits<'a>(day: &'a DayHistory, schedule: &Schedule) -> Commits<'a> {
     let mut commits: Commits<'a> = day.commits().collect();
     if commits.is_empty() || schedule.has_waited(day.start().end()) {
         return if have_settled(day, &commits, schedule) { commits } else { Vec::new() };
-    }
-    if schedule.may_go_back || day.has_rows() {
-        return Vec::new();
     }
     commits.retain(|commit| schedule.has_waited(hour_end(commit.bucket())));
     // Late events have a run of their own. Otherwise the parts of each hour would span the whole day.
@@ -178,7 +172,7 @@ fn runs_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
     let limit = PartLimit::new(kind, schedule.merged_events);
     let is_over = schedule.has_waited(start.end());
     let mut groups: BTreeMap<(Option<u32>, u32), Vec<&v1::Segment>> = BTreeMap::new();
-    for part in cold.iter().filter(|part| is_part(part) && !schedule.may_go_back) {
+    for part in cold {
         if part.site_hashes.len() > 1 || !limit.is_half_reached(part) {
             let hour = if is_over { 0 } else { part.last_bucket_s / HOUR_SECONDS };
             groups.entry((Lanes::used_by([part]).only(), hour)).or_default().push(part);
@@ -211,17 +205,6 @@ fn similar_runs(parts: Vec<&v1::Segment>) -> Option<Vec<v1::Segment>> {
     }
     runs.truncate(MAX_JOINED_RUNS);
     (runs.len() > 1).then(|| runs.into_iter().flat_map(|(_, run)| run).cloned().collect())
-}
-
-/// Returns a step that turns the cold tables of earlier releases into parts, each by itself.
-fn conversion_step(day: &DayHistory, schedule: &Schedule) -> Option<Step> {
-    let old = day.form().cold_tables().iter().filter(|table| !is_part(table));
-    let merges = old.filter_map(|table| {
-        let kind = ColdKind::of(table)?;
-        let is_own = schedule.owns(kind.day(), None, table.rows);
-        is_own.then(|| PartMerge::new(vec![table.clone()], kind, Division::ForQueries))
-    });
-    schedule.step(day.start(), merges)
 }
 
 fn count_committed(commits: &[&Arc<CommitRecord>]) -> u64 {

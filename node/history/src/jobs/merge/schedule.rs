@@ -39,8 +39,6 @@ pub struct Schedule {
     pub shards: ShardCount,
     /// See [`JobSettings`](crate::jobs::JobSettings).
     pub merged_events: u64,
-    /// While this is true, only whole days are merged, and nothing is converted.
-    pub may_go_back: bool,
 }
 
 /// Work that ends with one replacement.
@@ -73,15 +71,13 @@ impl Schedule {
             skipped: BTreeSet::new(),
             shards: settings.shards,
             merged_events: settings.merged_events,
-            may_go_back: settings.may_go_back,
         }
     }
 
     /// Returns true if this node does a piece of a day's work. Small work stays with the first shard, so that it takes one step.
-    pub(super) fn owns(&self, day: DayStart, piece: Option<u32>, events: u64) -> bool {
+    pub(crate) fn owns(&self, day: DayStart, piece: Option<u32>, events: u64) -> bool {
         let hash = xxh3_64_with_seed(&piece.unwrap_or(u32::MAX).to_le_bytes(), day.as_unix_seconds().into());
-        // A node of 0.5.0 takes no share.
-        let is_shared = events >= self.many_events() && !self.may_go_back;
+        let is_shared = events >= self.many_events();
         self.own.contains(self.shards.shard_of(if is_shared { hash } else { 0 }))
     }
 

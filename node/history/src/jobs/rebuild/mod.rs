@@ -14,23 +14,19 @@
 
 mod parts;
 mod tables;
-mod widen;
 
 pub(crate) use parts::with_earlier_rebuilds;
-pub use widen::widen;
 
 use super::files::row_files::first_bucket;
 use super::merge::repair;
-use super::steps::day::{check_damage, covered_blocks, put_coverage};
+use super::steps::day::{check_damage, check_files, covered_blocks, put_coverage};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::{JobContext, JobError};
 use crate::catalog::part::have_many_sites;
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DamageScope, DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
-use crate::format::table::is_table;
-use crate::legacy::repeated_blocks::without_repeated_blocks;
-use crate::legacy::rows::rebuild::rebuilt_rows;
+use super::steps::repeated_blocks::without_repeated_blocks;
 use futures::future::BoxFuture;
 use parts::with_rebuilt_parts;
 use std::collections::BTreeMap;
@@ -46,9 +42,9 @@ pub enum RebuildError {
     /// Rebuild a range without this bucket.
     #[error("the raw events of bucket {} are no longer kept: start from a later bucket", .0.time())]
     RawGone(BucketStart),
-    /// Only rows of whole days are left. Rebuild the whole day.
-    #[error("{0} has only rows of the whole day left: rebuild the whole day")]
-    FiveMinutesGone(DayStart),
+    /// Rebuild a range without this day.
+    #[error("{0} has only rows, which cannot be recounted: start from a later day")]
+    Frozen(DayStart),
     /// Error of the store or of the day's objects.
     #[error(transparent)]
     Job(#[from] JobError),
@@ -108,13 +104,13 @@ pub fn rebuild<'a>(
 type FinishedDays = BTreeMap<DayStart, (Arc<DayHistory>, DayRecord)>;
 
 #[derive(Clone, Debug)]
-pub(crate) struct RebuildRequest {
+struct RebuildRequest {
     /// All sites if not set.
-    pub(crate) site: Option<Arc<str>>,
-    pub(crate) from: BucketStart,
+    site: Option<Arc<str>>,
+    from: BucketStart,
     /// Exclusive.
-    pub(crate) to: BucketStart,
-    pub(crate) schema: Arc<Schema>,
+    to: BucketStart,
+    schema: Arc<Schema>,
 }
 
 impl RebuildRequest {
@@ -136,7 +132,7 @@ impl RebuildRequest {
     }
 
     /// Returns whether the rebuild copies nothing of the day. The day may then be damaged.
-    pub(crate) fn repairs(&self, day: DayStart) -> bool {
+    fn repairs(&self, day: DayStart) -> bool {
         self.site.is_none() && self.includes_all_of(day)
     }
 }
@@ -146,6 +142,7 @@ impl RebuildRequest {
 /// # Errors
 /// If one of them cannot be recounted.
 fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketStart>, RebuildError> {
+    check_files(day)?;
     let record = day.next_record();
     // Nothing is left to recount of a bucket that has lost all of its commits.
     let is_lost = |bucket: BucketStart| {
@@ -160,9 +157,7 @@ fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketSt
     match (day.form(), starts.first()) {
         // Late events are raw for a while, but the cold tables that they have joined cannot be made again.
         (DayForm::Cold { .. }, Some(&first)) => Err(RebuildError::RawGone(first)),
-        (DayForm::DayRows { .. }, Some(_)) if !request.includes_all_of(day.start()) => {
-            Err(RebuildError::FiveMinutesGone(day.start()))
-        }
+        (DayForm::Rows { .. }, Some(_)) => Err(RebuildError::Frozen(day.start())),
         _ => Ok(starts),
     }
 }
@@ -226,9 +221,9 @@ async fn rebuilt_days(
     }
     let total = planned.iter().map(|(_, buckets)| buckets.len() as u64).sum();
     let mut replaced = Vec::new();
-    for (day, buckets) in planned {
+    for (day, _) in planned {
         if finished.get(&day.start()).is_none_or(|(source, _)| source != day) {
-            let record = rebuilt_day(context, day, &buckets, request).await?;
+            let record = rebuilt_day(context, day, request).await?;
             finished.insert(day.start(), (Arc::clone(day), record));
         }
         replaced.push(finished[&day.start()].1.clone());
@@ -239,19 +234,15 @@ async fn rebuilt_days(
 async fn rebuilt_day(
     context: &JobContext,
     day: &DayHistory,
-    buckets: &[BucketStart],
     request: &RebuildRequest,
 ) -> Result<DayRecord, JobError> {
-    if !request.repairs(day.start()) && !day.has_rows() && have_many_sites(day.form().cold_tables()) {
+    if !request.repairs(day.start()) && have_many_sites(day.form().cold_tables()) {
         return with_rebuilt_parts(context, day, request).await;
     }
     let day = &without_repeated_blocks(context, day).await?;
     let coverage = covered_blocks(context, day).await?;
-    let next = day.next_record();
-    let mut record = if request.repairs(day.start()) && next.raw_files().iter().all(is_table) {
-        rebuilt_from_raw(context, next, &request.schema).await?
-    } else if day.has_rows() {
-        rebuilt_rows(context, day, buckets, &coverage, request).await?
+    let mut record = if request.repairs(day.start()) {
+        rebuilt_from_raw(context, day.next_record(), &request.schema).await?
     } else {
         rebuilt_in_part(context, day, request).await?
     };

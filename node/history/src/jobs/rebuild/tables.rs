@@ -4,17 +4,15 @@
 //! Does not own: copying events (`format::table`), merging the results and making their cold tables (`steps`).
 
 use super::RebuildRequest;
-use crate::catalog::part::has_buckets;
+use crate::catalog::part::{flush_id, has_buckets};
 use crate::catalog::{DayHistory, DayRecord};
 use crate::format::SegmentError;
 use crate::format::scan::Footer;
-use crate::format::table::{FlushId, TableWriter, VerifiedFlushes};
+use crate::format::table::{TableWriter, VerifiedFlushes};
 use crate::jobs::files::ObjectError;
 use crate::jobs::steps::day::queried_segments;
 use crate::jobs::steps::tables::{moved_flush, put_table, with_tables};
 use crate::jobs::{JobContext, JobError};
-use crate::reader::archive::flush_id;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::block::BlockError;
 use tidemark_model::data::schema::Schema;
@@ -29,13 +27,9 @@ pub(super) async fn rebuilt_from_raw(
 ) -> Result<DayRecord, JobError> {
     let mut tables = Vec::new();
     for segment in record.raw_files() {
-        // Version 0.3.0 may have merged an excerpt into the table. No record names its flushes.
-        let named = record.buckets().filter_map(|bucket| record.raw_events(bucket)).flatten();
-        let named: BTreeSet<FlushId> =
-            named.filter(|raw| raw.path == segment.path).filter_map(flush_id).collect();
         let schema = Arc::clone(schema);
         let copies = copy_table(context, &segment, move |flushes| {
-            Ok(vec![flushes.copy(&schema, |flush| named.contains(&flush))?])
+            Ok(vec![flushes.copy(&schema, |_| true)?])
         });
         tables.extend(put_copies(context, &mut record, &segment, copies.await?).await?);
     }

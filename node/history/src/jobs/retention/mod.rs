@@ -18,8 +18,7 @@ use super::{JobContext, JobError};
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, RefreshScope};
 use crate::day::DayStart;
-use crate::legacy::rows::migration::migrate_expired;
-use crate::legacy::rows::upkeep::expire_rows;
+use crate::retention::Retention;
 use futures::future::BoxFuture;
 use repair::repair_expiring;
 use std::collections::BTreeSet;
@@ -27,33 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
-
-const DAY: Duration = Duration::from_secs(86_400);
-
-/// Minimum age of an unreferenced object at its deletion: longer than any flush, compaction or query takes.
-pub const GARBAGE_AFTER: Duration = DAY;
-
-/// Retention periods of committed data, from the end of its day. Longer periods answer more, shorter ones cost less.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Retention {
-    /// Period for five-minute rows, which only old stores have.
-    pub five_minutes: Duration,
-    /// Period for raw events, and for the hashes of visitors in cold tables. Searches and rebuilds need them.
-    pub raw: Duration,
-    /// Period for cold tables, rows of days, and everything else about a day.
-    pub days: Duration,
-}
-
-impl Retention {
-    /// Periods that delete nothing.
-    pub const FOREVER: Self = Self { five_minutes: Duration::MAX, raw: Duration::MAX, days: Duration::MAX };
-}
-
-impl Default for Retention {
-    fn default() -> Self {
-        Self { five_minutes: 9 * DAY, raw: 30 * DAY, days: 730 * DAY }
-    }
-}
 
 /// Data of a day that exceeds its retention period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +51,6 @@ pub fn expire<'a>(
     retention: &'a Retention,
 ) -> BoxFuture<'a, Result<Option<Arc<ReplacementRecord>>, JobError>> {
     Box::pin(async move {
-        migrate_expired(context, retention).await?;
         let sound = repair_expiring(context, retention).await?;
         for _ in 0..MAX_ATTEMPTS {
             context.catalog.refresh(RefreshScope::All).await?;
@@ -127,11 +98,17 @@ fn expiry(day: &DayHistory, now: EventTime, retention: &Retention) -> Option<Exp
     let outgrew = |age: Duration| day.start().end().plus(age) <= now;
     let has_raw = !record.event_files().is_empty();
     let all = outgrew(retention.days) && (record.form != DayForm::Expired || has_raw);
+    // The converter needs the raw events.
+    if !all && !day.is_converted() {
+        return None;
+    }
     let five_minutes = match &record.form {
         DayForm::Compacted { .. } => all,
         // Without day rows, expired five-minute rows would leave none at all.
-        DayForm::Rows { days, .. } => all || outgrew(retention.five_minutes) && !days.is_empty(),
-        DayForm::Commits | DayForm::Cold { .. } | DayForm::DayRows { .. } | DayForm::Expired => false,
+        DayForm::Rows { five_minutes, days } => {
+            !five_minutes.is_empty() && (all || outgrew(retention.five_minutes) && !days.is_empty())
+        }
+        DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => false,
     };
     let expiry =
         Expiry { day: day.start(), five_minutes, raw: has_raw && (all || outgrew(retention.raw)), all };
@@ -153,7 +130,11 @@ async fn checked_remainder(
     if expiry.raw {
         record.drop_raw_events();
     }
-    expire_rows(context, &mut record, expiry).await?;
+    if expiry.five_minutes
+        && let DayForm::Rows { five_minutes, .. } = &mut record.form
+    {
+        five_minutes.clear();
+    }
     let unchecked = record.segments().filter(|segment| !sound.contains(&segment.path)).cloned().collect();
     context.segments().check_all(unchecked).await?;
     Ok(record)

@@ -3,14 +3,13 @@
 //! Owns: the faults of cold tables that call for a repair before raw events expire.
 //! Does not own: the repair (`compact`).
 
-use super::{Retention, plan};
-use crate::catalog::{DayForm, DayHistory};
+use super::plan;
 use crate::jobs::merge::repair;
 use crate::jobs::{JobContext, JobError};
-use crate::legacy::faults::has_known_faults;
+use crate::retention::Retention;
 use std::collections::BTreeSet;
 
-/// Makes the faulty cold tables of days whose raw events expire again, from these events. Returns the paths of those that were sound.
+/// Makes the damaged cold tables of days whose raw events expire again, from these events. Returns the paths of those that were sound.
 pub(super) async fn repair_expiring(
     context: &JobContext,
     retention: &Retention,
@@ -19,16 +18,15 @@ pub(super) async fn repair_expiring(
     let history = context.catalog.current();
     for expiry in plan(&history, context.clock.now(), retention) {
         let Some(day) = history.day(expiry.day).filter(|_| expiry.raw && !expiry.all) else { continue };
-        match check_cold_tables(context, day).await {
-            Ok(true) => {
+        match context.segments().check_all(day.form().cold_tables().to_vec()).await {
+            Ok(()) => {
                 sound.extend(day.form().cold_tables().iter().map(|table| table.path.clone()));
                 continue;
             }
-            Ok(false) => {}
             Err(error) if error.is_damage() => {
                 tracing::warn!(%error, day = %expiry.day, "repairing a damaged day before it expires");
             }
-            Err(error) => return Err(error),
+            Err(error) => return Err(error.into()),
         }
         match repair(context, expiry.day).await {
             Err(error) if error.is_damage() => {
@@ -40,9 +38,3 @@ pub(super) async fn repair_expiring(
     Ok(sound)
 }
 
-/// Reads the cold tables of a day. Returns false if they are intact, but may have the wrong numbers of version 0.3.0.
-async fn check_cold_tables(context: &JobContext, day: &DayHistory) -> Result<bool, JobError> {
-    let (DayForm::Compacted { cold, .. } | DayForm::Cold { cold }) = day.form() else { return Ok(true) };
-    context.segments().check_all(cold.clone()).await?;
-    Ok(!has_known_faults(context, day).await?)
-}

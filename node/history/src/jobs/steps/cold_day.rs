@@ -1,81 +1,62 @@
 //! Makes the cold tables of a day from its raw events.
 //!
 //! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
-//! Does not own: choosing the inputs (`tables`, `merge`, `legacy`), the slices (`cold`).
+//! Does not own: choosing the inputs (`tables`, `merge`), the slices (`cold`).
 //!
 //! Invariant: a site has as many events in the cold tables as its receipts have counted.
 
-use crate::catalog::DayHistory;
 use crate::day::DayStart;
 use crate::format::cold::{LocalDay, SliceBuilder, TextIds};
-use crate::format::scan::Selection;
-use crate::format::table::is_table;
-use crate::jobs::files::ObjectError;
+use crate::format::scan::{ColumnNames, Selection};
 use crate::jobs::files::cold_files::ColdKind;
 use crate::jobs::files::cold_output::{ColdOutput, Division};
-use crate::jobs::files::inputs::InputGroup;
-use crate::jobs::files::site_events::{Receipts, SiteEvents, TableEvents, add_receipts};
+use crate::jobs::files::inputs::{InputGroup, SegmentInput};
+use crate::jobs::files::site_events::{Receipts, SiteEvents, add_receipts};
 use crate::jobs::{JobContext, JobError};
-use crate::reader::archive::flush_name;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::event_table::EventTable;
 use tidemark_model::data::rows::order_by;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
 
-/// Segments of a day with one schema.
-pub(crate) struct ColdSource {
-    /// Segments that queries read. They have the receipts.
-    pub(crate) queried: InputGroup,
-    /// Segments with the events of these receipts, each once. Events of other sites are left out.
-    pub(crate) raw: Vec<v1::Segment>,
-}
-
-impl ColdSource {
-    /// Creates a source of tables, which have their own events.
-    pub(crate) fn from_tables(queried: InputGroup) -> Self {
-        Self { raw: queried.inputs.iter().map(|table| table.segment.clone()).collect(), queried }
-    }
-
-    /// Creates a source of some commits of a day.
-    pub(crate) fn from_commits(queried: InputGroup, day: &DayHistory) -> Self {
-        let commits = queried
-            .inputs
-            .iter()
-            .filter_map(|input| day.commits().find(|commit| commit.queried() == Some(&input.segment)));
-        Self { raw: commits.filter_map(|commit| commit.raw().cloned()).collect(), queried }
-    }
-}
-
-/// Makes and stores the cold tables of a day.
+/// Makes and stores the cold tables of a day's tables.
 pub(crate) async fn make_cold_day(
     context: &JobContext,
     day: DayStart,
-    sources: &[ColdSource],
+    groups: &[InputGroup],
     division: Division,
 ) -> Result<Vec<v1::Segment>, JobError> {
+    let store = context.segments();
+    let most_events = context.settings.merged_events;
     let mut output = ColdOutput::new(context, ColdKind::Day { day, expires_with: day });
-    for source in sources {
-        let receipts = receipts_of(context, &source.queried).await?;
-        let mut slices = DaySlices::new(&source.queried.schema, &context.settings.calendars);
+    for InputGroup { schema, inputs, .. } in groups {
+        let receipts = read_receipts(context, inputs).await?;
+        let all = SiteEvents::all_sites(day, ColumnNames::default().with(schema));
+        let mut slices = DaySlices::new(schema, &context.settings.calendars);
         slices.expect(&receipts);
-        for segment in &source.raw {
-            if slices.events + segment.rows > context.settings.merged_events {
+        for SegmentInput { segment, .. } in inputs {
+            if slices.events + segment.rows > most_events {
                 slices.write(&mut output, division).await?;
             }
-            let table = events_of(context, segment, &source.queried.schema).await?;
-            let add = move || {
-                slices.add_events(&table);
-                slices
-            };
-            slices = work::run_on_own_thread(add).await;
+            if segment.rows <= most_events
+                && let Some(events) = store.events(segment, Arc::clone(schema)).await?
+            {
+                slices = slices.with_events(vec![events]).await;
+                continue;
+            }
+            // The table does not fit into memory, or has its columns in another order.
+            let mut reads = all.read(store, vec![segment.clone()]);
+            while let Some(piece) = reads.try_next().await? {
+                if slices.events + piece.event_count() > most_events {
+                    slices.write(&mut output, division).await?;
+                }
+                slices = slices.with_events(piece.groups).await;
+            }
         }
         slices.check_counts(day)?;
         slices.add_facts(&receipts);
@@ -95,29 +76,23 @@ pub(crate) async fn make_parts(
     let mut slices = DaySlices::new(schema, &context.settings.calendars);
     let mut parts = Vec::new();
     let mut reads = chosen.read(context.segments(), tables.to_vec());
-    while let Some(TableEvents { groups, receipts }) = reads.try_next().await? {
-        let events: usize = groups.iter().map(|group| group.site.len()).sum();
-        if slices.events + events as u64 > context.settings.merged_events {
+    while let Some(piece) = reads.try_next().await? {
+        if slices.events + piece.event_count() > context.settings.merged_events {
             parts.extend(slices.write_run(context, day).await?);
         }
-        let add = move || {
-            slices.expect(&receipts);
-            slices.add_facts(&receipts);
-            for group in &groups {
-                slices.add_events(group);
-            }
-            slices
-        };
-        slices = work::run_on_own_thread(add).await;
+        slices.expect(&piece.receipts);
+        slices.add_facts(&piece.receipts);
+        slices = slices.with_events(piece.groups).await;
     }
     slices.check_counts(day)?;
     parts.extend(slices.write_run(context, day).await?);
     Ok(parts)
 }
 
-async fn receipts_of(context: &JobContext, group: &InputGroup) -> Result<Receipts, JobError> {
+/// Reads the receipts of tables or rows.
+pub(crate) async fn read_receipts(context: &JobContext, inputs: &[SegmentInput]) -> Result<Receipts, JobError> {
     let store = context.segments();
-    let footers: Vec<_> = group.inputs.iter().map(|input| input.footer.clone()).collect();
+    let footers: Vec<_> = inputs.iter().map(|input| input.footer.clone()).collect();
     let reads = stream::iter(footers).map(|footer| async move {
         store.rows(&footer, &Selection { rows: false, ..Selection::everything(footer.schema()) }).await
     });
@@ -127,44 +102,6 @@ async fn receipts_of(context: &JobContext, group: &InputGroup) -> Result<Receipt
         add_receipts(&mut receipts, &rows);
     }
     Ok(receipts)
-}
-
-/// Reads the events that count of a table or raw segment, with the columns of a schema.
-async fn events_of(
-    context: &JobContext,
-    segment: &v1::Segment,
-    schema: &Arc<Schema>,
-) -> Result<EventTable, JobError> {
-    let store = context.segments();
-    let rules = context.loader.rules(schema);
-    let mut blocks: Vec<(BucketStart, v1::Block)> = Vec::new();
-    if is_table(segment) {
-        if let Some(events) = store.events(segment, Arc::clone(schema)).await? {
-            return Ok(events);
-        }
-        let table = store.table(segment).await?;
-        let path = segment.path.clone();
-        let flushes =
-            work::run_on_own_thread(move || table.to_blocks(&path)).await.map_err(ObjectError::from)?;
-        for ((bucket, _), flushed) in flushes {
-            blocks.extend(flushed.blocks.into_iter().map(|block| (bucket, block)));
-        }
-    } else if let Some(name) = flush_name(segment) {
-        blocks.extend(store.blocks(segment).await?.into_iter().map(|block| (name.bucket, block)));
-    }
-    let convert = move || {
-        let mut events = EventTableBuilder::new(Arc::clone(&rules.schema));
-        let mut decoded = DecodedBlock::default();
-        for (bucket, block) in blocks {
-            let unreadable = |source| JobError::Block { bucket, source };
-            let id = BlockId::of(&block, rules.shards).map_err(unreadable)?;
-            decoded.read(&block, rules.shards).map_err(unreadable)?;
-            // A block of format 1 has the events of all its buckets.
-            events.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
-        }
-        Ok(events.take())
-    };
-    work::run_on_own_thread(convert).await
 }
 
 /// Slices of a day that are not written yet.
@@ -201,6 +138,16 @@ impl DaySlices {
     fn check_counts(&self, day: DayStart) -> Result<(), JobError> {
         let wrong = self.expected.iter().find(|(_, missing)| **missing != 0);
         wrong.map_or(Ok(()), |(site, _)| Err(JobError::Miscounted { day, site: site.clone() }))
+    }
+
+    async fn with_events(mut self, tables: Vec<EventTable>) -> Self {
+        let add = move || {
+            for table in &tables {
+                self.add_events(table);
+            }
+            self
+        };
+        work::run_on_own_thread(add).await
     }
 
     fn add_events(&mut self, table: &EventTable) {

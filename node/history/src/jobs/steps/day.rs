@@ -6,11 +6,10 @@
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayHistory, History, HistoryFault};
 use crate::day::DayStart;
-use crate::jobs::files::inputs::{InputGroup, SegmentInput};
+use crate::jobs::files::inputs::{InputGroup, SegmentInput, by_schema};
 use crate::jobs::{JobContext, JobError};
 use crate::store::paths::ObjectPath;
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
@@ -32,6 +31,11 @@ pub(crate) fn check_damage_except(
 ) -> Result<(), JobError> {
     let first = history.damage_of(day).into_iter().find(|damage| !is_repaired(&damage.fault));
     first.map_or(Ok(()), |damage| Err(JobError::Damaged { day, damage: Box::new(damage) }))
+}
+
+/// Fails if a day has files that only the converter can change.
+pub(crate) fn check_files(day: &DayHistory) -> Result<(), JobError> {
+    if day.has_old_files() { Err(JobError::Unconverted(day.start())) } else { Ok(()) }
 }
 
 /// Returns the blocks that a day's commits cover, replaced or not.
@@ -86,26 +90,9 @@ pub(crate) fn queried_segments(day: &DayHistory) -> Vec<v1::Segment> {
     day.form().finest_segments().iter().chain(committed).cloned().collect()
 }
 
-/// Opens the [queried segments](queried_segments). If `optional` is set, leaves out damaged ones.
-pub(crate) async fn open_queried(
-    context: &JobContext,
-    day: &DayHistory,
-    optional: bool,
-) -> Result<Vec<SegmentInput>, JobError> {
-    let objects = context.segments();
-    let open = |segment: v1::Segment| async move {
-        match objects.footer(&segment).await {
-            Ok(footer) => Ok(Some(SegmentInput { optional, ..SegmentInput::whole(footer, &segment) })),
-            Err(error) if optional && error.is_damage() => {
-                tracing::warn!(%error, "skipped a damaged segment");
-                Ok(None)
-            }
-            Err(error) => Err(error),
-        }
-    };
-    let opened: Vec<Option<SegmentInput>> =
-        stream::iter(queried_segments(day)).map(open).buffered(context.loader.parallel).try_collect().await?;
-    Ok(opened.into_iter().flatten().collect())
+/// Opens the [queried segments](queried_segments), by schema.
+pub(crate) async fn open_queried(context: &JobContext, day: &DayHistory) -> Result<Vec<InputGroup>, JobError> {
+    Ok(by_schema(context.loader.open(&queried_segments(day)).await?))
 }
 
 pub(crate) fn collect_sites(

@@ -6,5 +6,6 @@
 
 pub(crate) mod cold_day;
 pub(crate) mod day;
+pub(crate) mod repeated_blocks;
 pub(crate) mod replace;
 pub(crate) mod tables;

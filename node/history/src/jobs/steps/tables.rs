@@ -6,7 +6,7 @@
 //! * No two flushes of a table have the same identity. That lacks the writer, so a reader would take one of them for both.
 //! * A flush keeps its name, its checksum and the order of its events, so destinations continue where they were.
 
-use super::cold_day::{ColdSource, make_cold_day};
+use super::cold_day::make_cold_day;
 use super::day::collect_sites;
 use crate::catalog::{DayDivision, DayForm, DayRecord};
 use crate::day::DayStart;
@@ -53,8 +53,7 @@ impl Runs {
             let division = if run.len() == tables.len() { Division::ForQueries } else { Division::ForMerge };
             let groups = by_schema(runs.merge_small_tables(context, record, run).await?);
             runs.sites.extend(collect_sites(&groups, |_| true));
-            let sources: Vec<ColdSource> = groups.into_iter().map(ColdSource::from_tables).collect();
-            runs.parts.extend(make_cold_day(context, record.start(), &sources, division).await?);
+            runs.parts.extend(make_cold_day(context, record.start(), &groups, division).await?);
         }
         Ok(runs)
     }
@@ -63,7 +62,6 @@ impl Runs {
     pub(crate) fn add_to(&self, context: &JobContext, mut record: DayRecord) -> DayRecord {
         if record.form.cold_tables().is_empty() {
             record.set_sites(self.sites.clone());
-            record.value_limit = DayRecord::ALL_VALUES;
         } else {
             record.add_sites(self.sites.clone());
         }

@@ -2,16 +2,14 @@
 
 use super::bucket::{BucketCheck, StoredRows};
 use super::compare::FactsBySite;
-use super::days::compare_days;
 use super::{ComparedPart, Verifier, VerifyError, VerifyReport, damaged, damaged_read, report_damage};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::part::{has_buckets, time_range};
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayForm, DayHistory};
 use crate::format::scan::Selection;
-use crate::format::table::is_table;
 use crate::jobs::JobError;
-use crate::jobs::files::inputs::{InputGroup, RowPick, SegmentInput, by_schema};
+use crate::jobs::files::inputs::{InputGroup, SegmentInput, by_schema};
 use crate::jobs::files::row_files::by_bucket;
 use crate::reader::archive::ArchiveReader;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -64,7 +62,7 @@ impl Verifier {
         };
         let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
         let bucket = RawBucket { bucket, raw: vec![raw.clone()], coverage };
-        self.compare_bucket(&ArchiveReader::default(), bucket, stored, commit.queried().is_some_and(is_table))
+        self.compare_bucket(&ArchiveReader::default(), bucket, stored)
             .await
     }
 
@@ -101,7 +99,7 @@ impl Verifier {
             others.subtract(own);
         }
         let check =
-            BucketCheck { bucket: bucket.bucket, stored, reads_tables: true, blocks, coverage, rules };
+            BucketCheck { bucket: bucket.bucket, stored, blocks, coverage, rules };
         Ok(VerifyReport { buckets: 0, ..work::run_on_own_thread(move || check.verify()).await })
     }
 
@@ -114,7 +112,6 @@ impl Verifier {
         report: &mut VerifyReport,
     ) -> Result<Vec<v1::Segment>, VerifyError> {
         let mut tables = form.five_minutes().to_vec();
-        let DayForm::Compacted { .. } = form else { return Ok(tables) };
         let range = buckets.first().zip(buckets.last()).map(|(first, last)| first.bucket..last.bucket.next());
         tables.retain(|table| range.as_ref().is_some_and(|range| has_buckets(table, range)));
         for bucket in buckets {
@@ -154,13 +151,12 @@ impl Verifier {
         Ok(by)
     }
 
-    /// Compares the events of a bucket with what queries read: tables, or else rows.
+    /// Compares the events of a bucket with what queries read.
     async fn compare_bucket(
         &self,
         archive: &ArchiveReader,
         RawBucket { bucket, raw, coverage }: RawBucket,
         stored: Vec<StoredRows>,
-        reads_tables: bool,
     ) -> Result<VerifyReport, VerifyError> {
         let mut blocks = Vec::new();
         for segment in &raw {
@@ -170,11 +166,8 @@ impl Verifier {
             }
         }
         let rules = self.loader.rules(&Arc::new(Schema::default()));
-        let check = BucketCheck { bucket, stored, reads_tables, blocks, coverage, rules };
-        // Rows that were made before `forget` still have the visitor.
-        let is_whole = reads_tables || raw.iter().all(|segment| segment.removed_events == 0);
-        let verify = move || if is_whole { check.verify() } else { check.verify_blocks() };
-        Ok(work::run_on_own_thread(verify).await)
+        let check = BucketCheck { bucket, stored, blocks, coverage, rules };
+        Ok(work::run_on_own_thread(move || check.verify()).await)
     }
 
     /// Verifies the replaced commits of a day.
@@ -191,7 +184,7 @@ impl Verifier {
         for bucket in record.buckets().filter(|bucket| range.contains(bucket)) {
             match (record.raw_events(bucket), &record.form) {
                 (None, _) => report.without_raw += 1,
-                (Some(_), DayForm::Cold { .. } | DayForm::DayRows { .. }) => report.without_rows += 1,
+                (Some(_), DayForm::Cold { .. }) => report.without_rows += 1,
                 (Some(raw), _) => buckets.push(RawBucket {
                     bucket,
                     raw: raw.to_vec(),
@@ -212,8 +205,7 @@ impl Verifier {
             self.compare_buckets(&groups, buckets, at, report).await?;
             buckets = rest;
         }
-        let compared = compare_days(&self.loader, self.rows_at_once, day, groups, coverage, report).await;
-        compared.or_else(|error| report_damage(at, error, report))
+        Ok(())
     }
 
     /// Verifies some buckets of a compacted day. Their rows are in memory at once.
@@ -237,15 +229,13 @@ impl Verifier {
             }
         }
         let archive = &ArchiveReader::default();
-        let reads_tables =
-            groups.iter().flat_map(|group| &group.inputs).all(|input| is_table(&input.segment));
         let checks = stream::iter(buckets).map(|bucket| {
             let parts = stored.iter().filter_map(|(schema, by_bucket)| {
                 let (frames, facts) = by_bucket.get(&bucket.bucket)?.clone();
                 Some(StoredRows { schema: Arc::clone(schema), frames, facts })
             });
             let parts = parts.collect();
-            async move { self.compare_bucket(archive, bucket, parts, reads_tables).await }
+            async move { self.compare_bucket(archive, bucket, parts).await }
         });
         let mut checks = checks.buffer_unordered(PARALLEL);
         while let Some(bucket_report) = checks.try_next().await? {
@@ -267,5 +257,5 @@ struct RawBucket {
 
 fn within(input: &SegmentInput, from: BucketStart, to: BucketStart) -> SegmentInput {
     let selection = Selection { from, to, ..Selection::everything(input.footer.schema()) };
-    SegmentInput { picks: vec![RowPick { selection, duplicates_only: false }], ..input.clone() }
+    SegmentInput { selection, ..input.clone() }
 }

@@ -6,7 +6,7 @@
 //! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
 //! of them have. Other ones were counted for an unknown part of the events.
 
-use super::compare::{FactsBySite, RowComparison, compare_facts, uncapped_schema};
+use super::compare::{FactsBySite, RowComparison, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use super::second_count::SecondCount;
 use crate::jobs::JobError;
@@ -36,8 +36,6 @@ pub(super) struct StoredRows {
 pub(super) struct BucketCheck {
     pub(super) bucket: BucketStart,
     pub(super) stored: Vec<StoredRows>,
-    /// Tables keep all values, unlike the rows of an old store.
-    pub(super) reads_tables: bool,
     pub(super) blocks: Vec<v1::Block>,
     /// Blocks that the commits cover.
     pub(super) coverage: BTreeMap<ShardId, Coverage>,
@@ -69,14 +67,6 @@ impl BucketCheck {
             stored.entry(site.clone()).or_default().merge(facts);
         }
         compare_facts(at, &stored, &recomputed, false, &mut report);
-        report
-    }
-
-    /// Compares only the blocks, because some of their events were deleted.
-    pub(super) fn verify_blocks(self) -> VerifyReport {
-        let blocks = self.blocks.len() as u64;
-        let mut report = VerifyReport { buckets: 1, without_visitors: 1, blocks, ..VerifyReport::default() };
-        self.compare_blocks(&mut report);
         report
     }
 
@@ -134,7 +124,7 @@ impl BucketCheck {
     /// Returns the sites of the events in the blocks.
     fn sites(&self) -> BTreeSet<String> {
         let rules = ShardRules { schema: Arc::new(shared(std::iter::empty())), ..self.rules.clone() };
-        let recount = Recount::new(self.bucket, rules, 0..self.rules.shards.get()).add(&self.blocks);
+        let recount = Recount::new(self.bucket, rules).add(&self.blocks);
         let made = recount.map(Recount::finish).unwrap_or_default();
         made.values().flat_map(|bucket| bucket.sites()).map(str::to_owned).collect()
     }
@@ -147,22 +137,16 @@ impl BucketCheck {
     ) -> Result<FactsBySite, JobError> {
         let shards: ShardCount = self.rules.shards;
         let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
-        let made = Recount::new(self.bucket, rules, 0..shards.get()).add(&self.blocks)?.finish();
+        let made = Recount::new(self.bucket, rules).add(&self.blocks)?.finish();
         let made: Vec<Arc<Frame>> = made.into_values().collect();
         let Some(shard) = shards.shard(0) else { return Ok(FactsBySite::new()) };
-        let lay_out = |schema: &Arc<Schema>, frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
+        let lay_out = |frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
             let parts: Vec<FramePart<'_>> =
                 frames.map(|bucket| FramePart { shard, bucket, start: self.bucket }).collect();
             SegmentRows::of(schema, &parts)
         };
-        let stored_frames = || self.stored.iter().flat_map(|stored| &stored.frames);
-        let mut stored = lay_out(schema, &mut stored_frames());
-        if !self.reads_tables
-            && let Some(uncapped) = uncapped_schema(&stored)
-        {
-            stored = lay_out(&uncapped, &mut stored_frames());
-        }
-        let recomputed = lay_out(&stored.schema, &mut made.iter());
+        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.frames));
+        let recomputed = lay_out(&mut made.iter());
         RowComparison {
             at: ComparedPart::Bucket(self.bucket),
             stored: &stored,

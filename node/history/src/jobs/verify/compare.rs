@@ -6,34 +6,12 @@
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::frame::SiteFacts;
 use tidemark_model::data::measure::MeasureColumn;
 use tidemark_model::data::measure::distribution::Distribution;
 use tidemark_model::data::measure::unique::Unique;
 use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
-
-/// Returns the schema of stored rows without the dimensions that have `(other)`; `None` if there are none.
-///
-/// Releases up to 0.5.0 have stored the values beyond their limit under that name, while raw events have all values. So both sides are compared
-/// by the remaining dimensions, which still covers each event and measure.
-pub(super) fn uncapped_schema(stored: &SegmentRows) -> Option<Arc<Schema>> {
-    let mut uncapped = Vec::new();
-    for ((name, ids), values) in stored.schema.dimensions().iter().zip(&stored.dimensions).zip(&stored.values)
-    {
-        let other = values.iter().position(|value| value == OTHER);
-        if other.is_none_or(|other| !ids.contains(&(other as u32))) {
-            uncapped.push(name.clone());
-        }
-    }
-    if uncapped.len() == stored.schema.dimensions().len() {
-        return None;
-    }
-    Schema::new(uncapped, stored.schema.measures().to_vec()).ok().map(Arc::new)
-}
 
 /// Two sets of rows with one schema. Their keys are unique and ascend.
 pub(super) struct RowComparison<'a> {

@@ -10,23 +10,22 @@
 //! * for each flush in a table: its events with the checksum of the acknowledged ones;
 //! * the coverage of the commits of a bucket, in which no block may occur twice;
 //! * for each cold table: its events with its receipts and totals;
-//! * for each compacted day: its cold tables or rows with its tables or five-minute rows, or with a recount of its blocks if five-minute rows are no
-//!   longer kept.
+//! * for each compacted day: its cold tables with its tables;
+//! * for a frozen day, and one whose files only the converter reads: the checksums of these files.
 //!
 //! Blocks and their checksums have events of all sites. So for one site, the events of the tables are compared with their receipts instead.
 //!
-//! Verify does not compare the number of duplicate events, which blocks do not contain. If rows are older than a `forget` in their bucket, it
-//! compares only the blocks and the checksum.
+//! Verify does not compare the number of duplicate events, which blocks do not contain.
 
 mod blocks;
 mod bucket;
 mod cold;
 mod compare;
-mod days;
 mod parts;
 mod report;
 mod second_count;
 
+pub(crate) use parts::compare_parts;
 pub use report::{ComparedPart, Difference, DifferenceKind, LISTED, VerifyReport};
 
 use super::files::ObjectError;
@@ -37,12 +36,12 @@ use super::{JobError, JobSettings};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{
-    Catalog, CatalogError, CoverageError, DamageScope, DayForm, DayHistory, History, HistoryFault,
+    Catalog, CatalogError, CoverageError, DamageScope, DayForm, DayHistory, History, HistoryFault, LAST_UNNUMBERED_FORMAT,
     RefreshScope,
 };
 use crate::store::Store;
 use futures::future::BoxFuture;
-use parts::{compare_commits, compare_parts};
+use parts::compare_commits;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -84,7 +83,7 @@ impl Verifier {
         Self { catalog, loader, rows_at_once: settings.rows_at_once, site: None }
     }
 
-    /// Leaves out all other sites, except in the days of an old store that have rows.
+    /// Leaves out all other sites.
     #[must_use]
     pub fn for_site(self, site: Option<String>) -> Self {
         Self { site, ..self }
@@ -161,15 +160,25 @@ impl Verifier {
         overlaps(day, coverage.as_deref(), range, &mut report);
         let at = ComparedPart::Day(day.start());
         let store = &self.loader.segment_store;
-        let site = self.site.as_deref().filter(|_| !day.has_rows());
+        if day.has_old_files() || matches!(day.form(), DayForm::Rows { .. }) {
+            report.checksummed_days += 1;
+            if let Err(error) = store.check_all(day.segments().cloned().collect()).await {
+                report_damage(at, error.into(), &mut report)?;
+            }
+            return Ok(report);
+        }
+        let site = self.site.as_deref();
         report.merge(match site {
             Some(site) => {
                 compare_commits(store, day, site, range.clone()).await.or_else(|error| damaged(at, error))?
             }
             None => self.verify_blocks(day, coverage, range).await?,
         });
-        if let DayForm::Compacted { .. } = day.form() {
-            report.merge(compare_parts(store, day, site).await.or_else(|error| damaged(at, error))?);
+        // Below this format, cold tables have fewer values than their tables. The converter makes them again.
+        if let Some(record) = day.record().filter(|record| record.format >= LAST_UNNUMBERED_FORMAT)
+            && let DayForm::Compacted { .. } = record.form
+        {
+            report.merge(compare_parts(store, record, site).await.or_else(|error| damaged(at, error))?);
         }
         Ok(report)
     }
@@ -239,7 +248,7 @@ fn damaged_read(at: ComparedPart, error: JobError) -> Result<VerifyReport, Verif
 fn report_damage(at: ComparedPart, error: JobError, report: &mut VerifyReport) -> Result<(), VerifyError> {
     match &error {
         JobError::Object(object) if !object.is_damage() => return Err(error.into()),
-        JobError::Object(_) | JobError::Block { .. } | JobError::RawIncomplete { .. } => {}
+        JobError::Object(_) | JobError::Block { .. } => {}
         _ => return Err(error.into()),
     }
     report.add(Difference::of(at, DifferenceKind::Object, error, "what was committed"));

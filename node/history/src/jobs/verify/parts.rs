@@ -2,13 +2,12 @@
 
 use super::compare::{FactsBySite, add_day_facts, compare_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
-use crate::catalog::{DayHistory, DayRecord};
+use crate::catalog::{DayForm, DayHistory, DayRecord};
 use crate::format::SegmentError;
 use crate::format::cold::Fingerprint;
 use crate::format::scan::ColumnNames;
 use crate::jobs::files::ObjectError;
 use crate::jobs::files::cold_files::ColdFile;
-use crate::jobs::files::row_files::first_bucket;
 use crate::jobs::files::segment_store::SegmentStore;
 use crate::jobs::files::site_events::{SiteEvents, TableEvents};
 use futures::TryStreamExt as _;
@@ -29,16 +28,15 @@ struct Content {
 }
 
 /// Compares the merged events of a site, or of all sites.
-pub(super) async fn compare_parts(
+pub(crate) async fn compare_parts(
     store: &SegmentStore,
-    day: &DayHistory,
+    record: &DayRecord,
     site: Option<&str>,
 ) -> Result<VerifyReport, ObjectError> {
-    let at = ComparedPart::Day(day.start());
-    let (parts, names) = read_parts(store, day, site).await?;
-    let buckets = first_bucket(day.start())..BucketStart::containing(day.start().end());
-    let tables =
-        read_tables(store, day.form().five_minutes().to_vec(), &SiteEvents { site, buckets, names }).await?;
+    let at = ComparedPart::Day(record.start());
+    let (parts, names) = read_parts(store, &record.form, site).await?;
+    let chosen = SiteEvents { site, ..SiteEvents::all_sites(record.start(), names) };
+    let tables = read_tables(store, record.form.five_minutes().to_vec(), &chosen).await?;
     // For all sites, the check of the blocks has counted these.
     let mut report = if site.is_some() { tables.compare_receipts(at) } else { VerifyReport::default() };
     report.days = 1;
@@ -85,13 +83,12 @@ impl Content {
 /// Also returns all names that any of the parts has.
 async fn read_parts(
     store: &SegmentStore,
-    day: &DayHistory,
+    form: &DayForm,
     site: Option<&str>,
 ) -> Result<(Content, ColumnNames), ObjectError> {
     let mut content = Content::default();
     let mut names = ColumnNames::default();
-    let may_be_capped = day.record().is_none_or(|record| record.value_limit != DayRecord::ALL_VALUES);
-    for part in day.form().parts_for(site) {
+    for part in form.parts_for(site) {
         let mut file = ColdFile::open(store, part).await?;
         names = names.with(file.footer.schema());
         for spelling in file.footer.spellings(site) {
@@ -103,7 +100,6 @@ async fn read_parts(
                     content.events.entry(spelling.clone()).or_default().add_slice(
                         &slice,
                         &schema,
-                        may_be_capped,
                     );
                     add_day_facts(&mut content.facts, &spelling, slice.facts.values());
                 }

@@ -17,10 +17,10 @@ pub struct VerifyReport {
     pub buckets: u64,
     /// Number of buckets without a comparison, because their raw events are no longer kept.
     pub without_raw: u64,
-    /// Number of buckets of which only the blocks were compared, because events of visitors were deleted.
-    pub without_visitors: u64,
-    /// Number of buckets compared only as a part of their day, because their five-minute rows are no longer kept.
+    /// Number of buckets with raw events whose days have no tables to compare them with.
     pub without_rows: u64,
+    /// Number of frozen or unconverted days of which only the checksums were compared.
+    pub checksummed_days: u64,
     /// Number of days whose rows were compared with their buckets.
     pub days: u64,
     /// Number of compared rows.
@@ -61,7 +61,7 @@ impl VerifyReport {
     pub(super) fn merge(&mut self, other: Self) {
         self.buckets += other.buckets;
         self.without_raw += other.without_raw;
-        self.without_visitors += other.without_visitors;
+        self.checksummed_days += other.checksummed_days;
         self.without_rows += other.without_rows;
         self.days += other.days;
         self.rows += other.rows;

@@ -9,7 +9,6 @@ use crate::format::scan::ColumnNames;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::dictionary::hash_text;
 use tidemark_model::data::event_table::EventTable;
 use tidemark_model::data::hot_keys::salted_page;
@@ -42,8 +41,8 @@ impl HashSum {
 }
 
 impl Fingerprint {
-    /// Adds a slice whose visitors have hashes. If it `may_be_capped`, a release up to 0.5.0 may have stored some values as `(other)`.
-    pub(crate) fn add_slice(&mut self, slice: &Slice, schema: &Schema, may_be_capped: bool) {
+    /// Adds a slice whose visitors have hashes.
+    pub(crate) fn add_slice(&mut self, slice: &Slice, schema: &Schema) {
         let Some(events) = &slice.events else { return };
         let hashes: Vec<Vec<u64>> = slice.keys.iter().map(|keys| hash_all(keys)).collect();
         let text =
@@ -55,9 +54,7 @@ impl Fingerprint {
                 [text(URL, event), text(KIND, event), events.listed_visitor(event)],
             )
         }));
-        let is_capped =
-            |at: usize| may_be_capped && slice.keys[DIMENSIONS + at].iter().any(|key| key == OTHER);
-        for (at, name) in schema.dimensions().iter().enumerate().filter(|&(at, _)| !is_capped(at)) {
+        for (at, name) in schema.dimensions().iter().enumerate() {
             self.dimensions
                 .entry(name.clone())
                 .or_default()

@@ -20,7 +20,7 @@ pub use manifest::reencode_manifest;
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings};
 use crate::export::MARKER;
-use crate::rules::UndatedRules;
+use crate::convert::UndatedRules;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::{ClusterError, ProbeError, probe};
 use crate::store::retry::{RetryError, RetryPolicy, Retryable as _, retry};

@@ -1,22 +1,18 @@
-//! Blocks that a writer has committed twice, as version 0.3.0 could.
-//!
-//! Owns: finding them in the commits and tables of a day, and the segments without them.
-//! Does not own: the replacement that names these segments (`compact`, `rebuild`), reporting them (`verify`).
+//! Drops the blocks that a commit repeats. No writer may commit a block twice, but a merge must not make such a fault permanent.
 //!
 //! Invariant: the first copy of each block stays, in the flush that had it.
 
 use crate::catalog::DayHistory;
+use crate::catalog::part::flush_id;
 use crate::catalog::replacement::DayCoverage;
 use crate::day::DayStart;
-use crate::format::table::{FlushId, TableWriter, is_table};
+use crate::format::table::{FlushId, TableWriter};
 use crate::jobs::files::ObjectError;
 use crate::jobs::steps::day::CoverageByBucket;
 use crate::jobs::steps::tables::{moved_flush, put_table};
 use crate::jobs::{JobContext, JobError};
-use crate::reader::archive::flush_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::coverage::Coverage;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -31,17 +27,13 @@ struct Remainder {
 /// Remainders by the path of the old segment.
 type Remainders = BTreeMap<String, Remainder>;
 
-/// Returns the day with each block once. Reads no segment if no block is repeated.
+/// Returns the day with commits that repeat no block. Reads no segment if no block is repeated.
 pub(crate) async fn without_repeated_blocks(
     context: &JobContext,
     day: &DayHistory,
 ) -> Result<DayHistory, JobError> {
     let covered = replaced_coverage(context, day).await?;
     let mut remainders = Remainders::new();
-    let mut seen = CoverageByBucket::new();
-    for table in overfull_tables(day, &covered) {
-        seen = drop_seen(context, day.start(), table, seen, &mut remainders).await?;
-    }
     drop_from_commits(context, day, &covered, &mut remainders).await?;
     if remainders.is_empty() {
         return Ok(day.clone());
@@ -57,11 +49,6 @@ pub(crate) async fn without_repeated_blocks(
         Some(moved_flush(segment, remainder.table.as_ref()?))
     };
     Ok(day.with_segments(queried, raw))
-}
-
-/// Returns true if the tables of a compacted day have more blocks than it covers.
-pub(super) async fn has_repeated_blocks(context: &JobContext, day: &DayHistory) -> Result<bool, JobError> {
-    Ok(!overfull_tables(day, &*replaced_coverage(context, day).await?).is_empty())
 }
 
 async fn replaced_coverage(context: &JobContext, day: &DayHistory) -> Result<Arc<DayCoverage>, JobError> {
@@ -97,7 +84,7 @@ async fn drop_from_commits(
                 for segment in commit.segments() {
                     remainders.insert(segment.path.clone(), Remainder::default());
                 }
-            } else if let Some(table) = commit.raw().filter(|raw| is_table(raw)) {
+            } else if let Some(table) = commit.raw() {
                 drop_seen(context, day.start(), table, before, remainders).await?;
             }
         }
@@ -105,14 +92,14 @@ async fn drop_from_commits(
     Ok(())
 }
 
-/// Writes a table again if it has blocks that were `seen`, or a block twice. Returns `seen` with its blocks.
+/// Writes a table again if it has blocks that were `seen`, or a block twice.
 async fn drop_seen(
     context: &JobContext,
     day: DayStart,
     segment: &v1::Segment,
     mut seen: CoverageByBucket,
     remainders: &mut Remainders,
-) -> Result<CoverageByBucket, JobError> {
+) -> Result<(), JobError> {
     let mut table = context.segments().table(segment).await?;
     let shards = context.settings.shards;
     let path = segment.path.clone();
@@ -122,34 +109,12 @@ async fn drop_seen(
             seen.entry(bucket).or_default().entry(shard).or_default().insert(block.producer, block.seq)
         })?;
         let flushes: BTreeSet<FlushId> = table.flushes().collect();
-        Ok::<_, ObjectError>(((dropped > 0).then(|| (TableWriter::of_table(table), flushes)), seen))
+        Ok::<_, ObjectError>((dropped > 0).then(|| (TableWriter::of_table(table), flushes)))
     };
-    let (changed, seen) = work::run_on_own_thread(filter).await?;
-    if let Some((writer, flushes)) = changed {
+    if let Some((writer, flushes)) = work::run_on_own_thread(filter).await? {
         let table = if flushes.is_empty() { None } else { Some(put_table(context, day, writer).await?) };
         remainders.insert(segment.path.clone(), Remainder { table, flushes });
     }
-    Ok(seen)
+    Ok(())
 }
 
-/// Returns the tables of a day's replacement if they have more blocks than their buckets cover.
-fn overfull_tables<'a>(day: &'a DayHistory, covered: &DayCoverage) -> Vec<&'a v1::Segment> {
-    let mut tables: Vec<&v1::Segment> = Vec::new();
-    let mut blocks = 0;
-    let Some(record) = day.record() else { return tables };
-    for bucket in record.buckets() {
-        let raw = record.raw_events(bucket).unwrap_or_default();
-        if raw.iter().any(is_table) {
-            blocks += covered.shards_of(bucket).values().map(Coverage::len).sum::<u64>();
-        }
-        for table in raw.iter().filter(|raw| is_table(raw)) {
-            if tables.iter().all(|listed| listed.path != table.path) {
-                tables.push(table);
-            }
-        }
-    }
-    if tables.iter().map(|table| table.table_blocks).sum::<u64>() <= blocks {
-        tables.clear();
-    }
-    tables
-}

@@ -3,8 +3,7 @@
 //! Owns: reading them from facts of segments, for tests that run without a node.
 //! Does not own: facts of open buckets (`tidemark_model::data::shard`).
 
-use super::DayForm;
-use crate::catalog::{Catalog, DayHistory, History};
+use crate::catalog::{Catalog, DayForm, DayHistory, History};
 use crate::day::DayStart;
 use crate::format::cold::ColdRequest;
 use crate::format::scan::Selection;
@@ -100,7 +99,7 @@ fn cold_tables(history: &History) -> impl Iterator<Item = (&v1::Segment, Vec<Day
 
 /// Returns the segments with facts of these buckets, and whether the facts are those of whole days.
 fn segments(day: &DayHistory, from: BucketStart, to: BucketStart) -> Vec<(v1::Segment, bool)> {
-    let of_day = matches!(day.form(), DayForm::DayRows { .. });
+    let of_day = day.form().has_only_day_rows();
     let replaced = day.form().finest_segments().iter().map(|segment| (segment.clone(), of_day));
     let commits = day.commits().filter(|commit| from <= commit.bucket() && commit.bucket() < to);
     let open = commits.filter_map(|commit| Some((commit.queried()?.clone(), false)));

@@ -10,7 +10,7 @@
 //! <checksum of the lines above>
 //! ```
 //!
-//! Version 0.3.0 refuses a manifest with other objects than history and notes. So these are in a supplement of the same form, which it ignores.
+//! A stored backup may list some of its objects in a supplement of the same form.
 
 use super::StoredObject;
 use crate::site_records::SiteRecord as _;
@@ -39,7 +39,6 @@ pub(super) fn supplement_path(time: EventTime) -> String {
     format!("{}.more", path_of(time))
 }
 
-/// Returns true if an object is listed in the manifest itself, and not in its supplement.
 pub(super) fn is_history_or_note(path: &str) -> bool {
     path.split_once('/').is_some_and(|(folder, _)| folder == Note::FOLDER)
         || path.parse::<ObjectPath>().is_ok()

@@ -33,7 +33,7 @@ const COLUMNS: [(&str, Physical); 6] = [
 ];
 
 /// Reads all blocks of a raw segment.
-pub(crate) fn read(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
+pub(super) fn read(metadata: &ParquetMetaData, body: &Bytes) -> Result<Vec<v1::Block>, FormatError> {
     let columns = metadata.file_metadata().schema_descr().columns();
     let expected = COLUMNS.iter().copied();
     let actual = columns.iter().map(|column| (column.name(), column.physical_type()));

@@ -16,7 +16,8 @@ use super::{
 use crate::catalog::Catalog;
 use crate::jobs::retention::GARBAGE_AFTER;
 use crate::regions::erasures;
-use crate::rules::{self, UndatedRules};
+use crate::convert::UndatedRules;
+use crate::rules;
 use crate::settings;
 use crate::site_records::SiteRecord as _;
 use crate::store::paths::ObjectPath;
@@ -169,12 +170,6 @@ impl Backups {
         let archived = Volume::of(renewed.iter().map(|object| object.size_bytes));
         let total = Volume::of(objects.iter().map(|object| object.size_bytes));
         let copied = Volume::of(new.iter().map(|object| object.size_bytes));
-        let more: Vec<StoredObject> =
-            objects.extract_if(.., |object| !manifest::is_history_or_note(&object.path)).collect();
-        if !more.is_empty() {
-            let supplement = Manifest { identity, objects: more };
-            self.0.put(&manifest::supplement_path(time), supplement.encode().into()).await?;
-        }
         self.0.put(&manifest::path_of(time), Manifest { identity, objects }.encode().into()).await?;
         Ok(BackupReport { time, total, copied, archived })
     }
@@ -280,7 +275,7 @@ impl Backups {
     }
 }
 
-/// Gives rules from a backup of version 0.4.0 the time of their node's last write, so that those of a node that is long gone do not come first.
+/// Gives undated rules the time of their node's last write, so that those of a node that is long gone do not come first.
 async fn date_rules(target: &RetryingStore, objects: &[StoredObject]) -> Result<(), TransferError> {
     let mut undated = Vec::new();
     for StoredObject { path, .. } in objects {
