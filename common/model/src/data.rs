@@ -27,7 +27,6 @@ pub mod text;
 pub mod time;
 pub(crate) mod wire;
 
-pub use crate::released::{bucket, table};
 pub use blocks::{
     block, checksum, coverage, derived_id, event_table, hot_keys, order, sharding, site_events, slice, split,
     time_filter,

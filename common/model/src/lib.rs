@@ -17,5 +17,4 @@ pub mod owner;
 pub mod pages;
 pub mod plan;
 pub mod query;
-mod released;
 pub mod usual;

@@ -25,7 +25,9 @@ mod urls;
 pub mod versus;
 mod wire;
 
+use corrections::MovedPredicate;
 pub use forms::begins_with_date;
+use forms::{FormsPredicate, SpellingsPredicate};
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use top::shortlist::{ListStage, NodeSums};
@@ -252,8 +254,13 @@ pub enum Predicate {
     /// Part of all values.
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
-    /// [`Predicate::for_field`] does the same for the two forms of headlines, authors and other values of a story.
     Url(Box<UrlPredicate>),
+    /// Both forms of headlines, authors and other values of a story. [`Predicate::for_field`] makes it.
+    Forms(Box<FormsPredicate>),
+    /// Codes and campaigns in upper and lower case. [`Predicate::for_field`] makes it.
+    Spellings(Box<SpellingsPredicate>),
+    /// Pages with all addresses that an owner has moved to them. [`Query::correct`] makes it.
+    Moved(Box<MovedPredicate>),
     /// Lists of which any item satisfies a condition. A negated condition must hold for all items.
     List(ListDimension, Box<Self>),
 }
@@ -282,6 +289,8 @@ impl Predicate {
     pub fn passes_on(&self, site: &str, value: &str) -> bool {
         match self {
             Self::Url(urls) => urls.passes(Some(site), value),
+            Self::Forms(forms) => forms.passes(site, value),
+            Self::Moved(moved) => moved.passes(site, value),
             _ => self.passes(value),
         }
     }
@@ -300,6 +309,9 @@ impl Predicate {
             Self::ContainsAnyCase(text) => contains_any_case(value, text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
+            Self::Forms(forms) => forms.passes("", value),
+            Self::Spellings(spellings) => spellings.passes(value),
+            Self::Moved(moved) => moved.passes("", value),
             Self::List(list, on_item) => match &**on_item {
                 Self::In(names) => list.has_name(value, names),
                 Self::NotIn(names) => !list.has_name(value, names),

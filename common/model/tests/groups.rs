@@ -39,18 +39,10 @@ fn blocks_with_extras(cluster: &Cluster, mut events: Vec<TestEvent>) -> Vec<v1::
     blocks.map(|block| v1::Block { sealed_at_ms: NOW_MS + block.seq as i64 % 3 * 150_000, ..block }).collect()
 }
 
-#[allow(deprecated, reason = "released programs push decoded blocks")]
 fn push_all(group: &mut BlockGroup, blocks: &[v1::Block]) {
     let shards = ShardCount::new(1).unwrap();
-    let mut decoded = DecodedBlock::default();
     for block in blocks {
-        let id = BlockId::of(block, shards).unwrap();
-        if id.seq.is_multiple_of(5) {
-            decoded.read(block, shards).unwrap();
-            group.push(id, &decoded);
-        } else {
-            group.add(id, block);
-        }
+        group.add(BlockId::of(block, shards).unwrap(), block);
     }
 }
 

@@ -71,7 +71,12 @@ fn condition(field: &str, predicate: &Predicate) -> String {
         Predicate::NotPrefix(text) | Predicate::NotSuffix(text) | Predicate::NotContains(text) => {
             ("not", text.clone())
         }
-        Predicate::Part(_) | Predicate::Url(_) | Predicate::List(..) => return String::new(),
+        Predicate::Part(_)
+        | Predicate::Url(_)
+        | Predicate::Forms(_)
+        | Predicate::Spellings(_)
+        | Predicate::Moved(_)
+        | Predicate::List(..) => return String::new(),
     };
     let values = if values.is_empty() { "none" } else { &values };
     format!("{field} {not} {values}")

@@ -5,25 +5,14 @@
 use crate::data::excerpt::quoted;
 use tidemark_proto::v1;
 
-/// Invalid condition.
+/// The text is not a condition. Use one of the forms.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ConditionError {
-    /// The text is not a condition. Use one of the forms.
-    #[error(
-        "{} is not a condition: write dimension=value,value or dimension!=value,value, or ^= for a prefix, $= for an end, *= for a part \
-         of the value, and !^=, !$= or !*= for the opposite",
-        quoted(.0)
-    )]
-    Malformed(String),
-    /// No function returns this variant. It stays for programs that name it.
-    #[error("a space after a comma: write {one} for one value, or {several} for several")]
-    Ambiguous {
-        /// The condition on one value, which contains the comma.
-        one: String,
-        /// The condition on several values.
-        several: String,
-    },
-}
+#[error(
+    "{} is not a condition: write dimension=value,value or dimension!=value,value, or ^= for a prefix, $= for an end, *= for a part \
+     of the value, and !^=, !$= or !*= for the opposite",
+    quoted(.0)
+)]
+pub struct ConditionError(String);
 
 /// Returns the filter for `dimension=value,value`.
 pub fn filter_by(dimension: &str, values: impl IntoIterator<Item = impl Into<String>>) -> v1::Filter {
@@ -125,7 +114,7 @@ pub(super) fn read_list(text: &str) -> Vec<String> {
 /// # Errors
 /// If the text has another form. The message shows the valid ones.
 pub fn parse_filter(text: &str) -> Result<v1::Filter, ConditionError> {
-    let malformed = || ConditionError::Malformed(text.to_owned());
+    let malformed = || ConditionError(text.to_owned());
     let (left, value) = text.split_once('=').ok_or_else(malformed)?;
     let dimension = left.trim_end_matches(['!', '^', '$', '*', '~']);
     if dimension.is_empty() {
@@ -208,7 +197,7 @@ mod tests {
         let excluded = parse_query_filter("title!=Berlin, Germany").unwrap().not_in;
         assert_eq!(excluded, ["Berlin", " Germany", "Berlin, Germany"]);
         assert_eq!(parse_query_values("url", "/a,/b"), Ok(vec!["/a".to_owned(), "/b".to_owned()]));
-        // Settings of earlier versions stay valid.
+        // In settings, a comma always separates.
         assert_eq!(parse_filter("title=a, b").unwrap().r#in, ["a", " b"]);
     }
 

@@ -13,7 +13,7 @@ pub use moves::Moves;
 
 use super::scan::ranges_of;
 use super::urls::has_own_pages;
-use super::{Field, Filter, Predicate, Query, QueryError, SiteSelection, StoredUrls, UrlPredicate};
+use super::{Field, Filter, Predicate, Query, QueryError, SiteSelection, StoredUrls};
 use crate::data::schema::{KIND_FIELD, Schema};
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{KeepParams, is_same_site, site_name};
@@ -193,7 +193,7 @@ impl Corrections {
 
 /// Condition on a page that may have several addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct MovedPredicate {
+pub struct MovedPredicate {
     corrections: Corrections,
     pub(super) on_address: Predicate,
 }
@@ -280,7 +280,7 @@ impl Query {
             } else {
                 let moved =
                     MovedPredicate { corrections: corrections.clone(), on_address: filter.predicate.clone() };
-                filter.predicate = Predicate::Url(Box::new(UrlPredicate::from_moved(moved)));
+                filter.predicate = Predicate::Moved(Box::new(moved));
             }
         }
         for (site, moves) in corrections.all_moves() {

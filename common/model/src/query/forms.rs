@@ -3,13 +3,13 @@
 //! Owns: matching a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions.
 //! Does not own: the normal forms (`data::story`), groups, which show values as they are stored.
 //!
-//! Edges of 0.4.0 stored the normal form of what servers sent, and all other versions store the text itself. Saved filters name either.
+//! A stored event has the text that its server sent, or the normal form of that text. Saved filters name either.
 
 mod spellings;
 
 pub(super) use spellings::SpellingsPredicate;
 
-use super::{Field, Predicate, UrlPredicate};
+use super::{Field, Predicate};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::events::list::{self, ListDimension, SEPARATOR};
 use crate::data::events::timestamp::parse_plain_utc;
@@ -94,7 +94,7 @@ fn authors(byline: &str) -> String {
 
 /// Condition that holds for both forms of a value, or for neither.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct FormsPredicate {
+pub struct FormsPredicate {
     field: StoryField,
     written: Predicate,
     /// Normal forms of the listed values.
@@ -112,8 +112,8 @@ impl Predicate {
     /// Returns the day, month or year with which a time of publication must begin. Among times that [begin with their dates](begins_with_date),
     /// no other text passes.
     pub fn date_prefix(&self) -> Option<&str> {
-        let Self::Url(extended) = self else { return None };
-        match extended.forms.as_ref()? {
+        let Self::Forms(forms) = self else { return None };
+        match &**forms {
             FormsPredicate { field: StoryField::PublishedAt, written: Self::Prefix(prefix), .. }
                 if prefix.len() <= DATE_BYTES =>
             {
@@ -125,14 +125,12 @@ impl Predicate {
 
     /// Returns the condition as it was written, if it was extended to other forms or spellings.
     pub(super) fn as_written(&self) -> Option<&Self> {
-        let Self::Url(extended) = self else { return None };
-        let forms = extended.forms.as_ref().map(|forms| &forms.written);
-        let part = extended
-            .moved
-            .as_ref()
-            .map(|moved| &moved.on_address)
-            .filter(|inner| matches!(inner, Self::Part(_)));
-        forms.or(extended.spellings.as_ref().map(|spellings| &spellings.written)).or(part)
+        match self {
+            Self::Forms(forms) => Some(&forms.written),
+            Self::Spellings(spellings) => Some(&spellings.written),
+            Self::Moved(moved) => Some(&moved.on_address).filter(|inner| matches!(inner, Self::Part(_))),
+            _ => None,
+        }
     }
 
     /// Extends a condition to both forms of values, if the field has them.
@@ -147,13 +145,14 @@ impl Predicate {
             | Self::Contains(text)
             | Self::ContainsAnyCase(text)
             | Self::NotContains(text) => field.has_forms(text),
-            Self::Part(_) | Self::Url(_) | Self::List(..) => false,
+            Self::Part(_)
+            | Self::Url(_)
+            | Self::Forms(_)
+            | Self::Spellings(_)
+            | Self::Moved(_)
+            | Self::List(..) => false,
         };
-        if has_forms {
-            Self::Url(Box::new(UrlPredicate::from_forms(FormsPredicate::new(field, self))))
-        } else {
-            self
-        }
+        if has_forms { Self::Forms(Box::new(FormsPredicate::new(field, self))) } else { self }
     }
 }
 

@@ -27,8 +27,6 @@ use crate::data::schema::Aggregate;
 use crate::data::time::{BucketStart, EventTime};
 use crate::query::partial::{Partial, PartialFacts};
 use crate::query::{Query, QueryColumn};
-#[allow(deprecated, reason = "its released path")]
-pub use crate::released::{CardinalityCutoffs, scan_order};
 pub use changes::scan_changes;
 pub use groups::Groups;
 pub(crate) use lists::item_keys;

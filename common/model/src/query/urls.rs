@@ -13,8 +13,6 @@ mod tests;
 
 pub use lookup::{StoredUrls, UrlLookup};
 
-use super::corrections::MovedPredicate;
-use super::forms::{FormsPredicate, SpellingsPredicate};
 use super::{Field, Predicate, Query, SiteSelection};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
@@ -35,12 +33,6 @@ pub struct UrlPredicate {
     on_all_sites: UrlSet,
     /// Further URLs of single sites, by [`host_key`].
     by_site: BTreeMap<String, UrlSet>,
-    /// Takes the place of the other fields. A variant of its own would break programs that match all of [`Predicate`].
-    pub(super) forms: Option<FormsPredicate>,
-    /// The same.
-    pub(super) spellings: Option<SpellingsPredicate>,
-    /// The same.
-    pub(super) moved: Option<MovedPredicate>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -56,28 +48,7 @@ impl UrlSet {
 }
 
 impl UrlPredicate {
-    pub(super) fn from_forms(forms: FormsPredicate) -> Self {
-        Self { forms: Some(forms), ..Self::default() }
-    }
-
-    pub(super) fn from_spellings(spellings: SpellingsPredicate) -> Self {
-        Self { spellings: Some(spellings), ..Self::default() }
-    }
-
-    pub(super) fn from_moved(moved: MovedPredicate) -> Self {
-        Self { moved: Some(moved), ..Self::default() }
-    }
-
     pub(super) fn passes(&self, site: Option<&str>, url: &str) -> bool {
-        if let Some(moved) = &self.moved {
-            return moved.passes(site.unwrap_or_default(), url);
-        }
-        if let Some(forms) = &self.forms {
-            return forms.passes(site.unwrap_or_default(), url);
-        }
-        if let Some(spellings) = &self.spellings {
-            return spellings.passes(url);
-        }
         let of_site =
             site.filter(|_| !self.by_site.is_empty()).and_then(|site| self.by_site.get(&*host_key(site)));
         let is_listed = self.on_all_sites.contains(url) || of_site.is_some_and(|urls| urls.contains(url));
@@ -156,7 +127,7 @@ impl Query {
 
 impl Predicate {
     /// Turns a condition as it was written into one on stored URLs, so that a URL copied from a browser finds its page. It matches the text as
-    /// written, its canonical form, and the spellings of earlier releases. Conditions on fields without URLs stay as they are.
+    /// written, its canonical form, and the other spellings that stored events have. Conditions on fields without URLs stay as they are.
     ///
     /// A URL keeps the parameters in `keep`, or all of them if it is among `stored`. Returns true if `keep` lacks a parameter of some URL.
     pub fn match_urls(
@@ -192,7 +163,12 @@ impl Predicate {
                 matching.add_text(Anchor::Anywhere, text, field, site);
             }
             Self::ContainsAnyCase(text) => matching.add_text(Anchor::AnywhereInAnyCase, text, field, site),
-            Self::Part(_) | Self::Url(_) | Self::List(..) => return false,
+            Self::Part(_)
+            | Self::Url(_)
+            | Self::Forms(_)
+            | Self::Spellings(_)
+            | Self::Moved(_)
+            | Self::List(..) => return false,
         }
         *self = matching.into_predicate();
         lacks_parameters
@@ -201,9 +177,8 @@ impl Predicate {
     /// Returns true if a value can pass on one site and fail on another.
     pub fn depends_on_site(&self) -> bool {
         match self {
-            Self::Url(urls) => {
-                !urls.by_site.is_empty() || urls.forms.as_ref().is_some_and(FormsPredicate::depends_on_site)
-            }
+            Self::Url(urls) => !urls.by_site.is_empty(),
+            Self::Forms(forms) => forms.depends_on_site(),
             _ => false,
         }
     }

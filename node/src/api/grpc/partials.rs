@@ -214,7 +214,6 @@ impl Inner {
         let scan_context = ScanContext {
             share: self.rules.dimension_values / (2 * self.rules.shards.get()),
             shares_totals: request.shares_totals,
-            ..ScanContext::default()
         };
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = gaps.is_empty() && !lacks_blocks;

@@ -11,8 +11,6 @@ pub mod builder;
 mod events;
 mod sort;
 
-#[allow(deprecated, reason = "its released path")]
-pub use crate::released::RollupPart;
 pub use events::MeasuredEvents;
 pub use sort::order_by;
 

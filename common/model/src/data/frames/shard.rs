@@ -23,8 +23,6 @@ use crate::data::events::event::TimeRules;
 use crate::data::frames::frame::{Frame, SiteFacts, Timeliness};
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
-#[allow(deprecated, reason = "its released path")]
-pub use crate::released::CommitOverlap;
 use scratch_pool::{ApplyScratch, BlockScratch};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +43,7 @@ pub struct ShardRules {
     pub shards: ShardCount,
     /// Times that this node accepts from senders. A shard uses them only for the time for which it remembers blocks.
     pub times: TimeRules,
-    /// Limit on values under which earlier releases have stored rows. A shard keeps all values.
+    /// Limit on the values of a dimension in stored rows. A shard keeps all values.
     pub dimension_values: u32,
 }
 

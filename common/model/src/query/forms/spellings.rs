@@ -1,16 +1,16 @@
 //! Filters on values that are stored in upper and in lower case.
 //!
-//! Senders write the code `EUR` or `eur`, and both are one row. Edges store the campaign `Spring` of a link as `spring`, while servers and edges up
-//! to 0.4.0 keep it as it is. Every form of filter must find both, or it would select less than its row shows.
+//! Senders write the code `EUR` or `eur`, and both are one row. Edges store the campaign `Spring` of a link as `spring`, while other stored
+//! events have it as it was written. Every form of filter must find both, or it would select less than its row shows.
 
 use crate::data::schema::MORE_PREFIX;
 use crate::data::web::enrich::{is_link_dimension, link_spelling, lower_with_single_spaces};
 use crate::query::stories::codes::{CodeField, is_code};
-use crate::query::{Field, Predicate, UrlPredicate};
+use crate::query::{Field, Predicate};
 
 /// Condition that also holds for the other spellings of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::query) struct SpellingsPredicate {
+pub struct SpellingsPredicate {
     pub(super) written: Predicate,
     lower_case: Predicate,
     has_codes: bool,
@@ -40,13 +40,17 @@ impl Predicate {
             | Self::Contains(text)
             | Self::ContainsAnyCase(text)
             | Self::NotContains(text) => *text = lower_with_single_spaces(text),
-            Self::Part(_) | Self::Url(_) | Self::List(..) => return self,
+            Self::Part(_)
+            | Self::Url(_)
+            | Self::Forms(_)
+            | Self::Spellings(_)
+            | Self::Moved(_)
+            | Self::List(..) => return self,
         }
         if !has_codes && lower_case == self {
             return self;
         }
-        let spellings = SpellingsPredicate { written: self, lower_case, has_codes };
-        Self::Url(Box::new(UrlPredicate::from_spellings(spellings)))
+        Self::Spellings(Box::new(SpellingsPredicate { written: self, lower_case, has_codes }))
     }
 }
 

@@ -3,14 +3,11 @@
 use crate::data::allowance::Allowance;
 use crate::query::Query;
 use crate::query::partial::Partial;
-use crate::released::CardinalityCutoffs;
 
 /// Input of a scan beside the query.
 #[derive(Clone, Debug, Default)]
 pub struct ScanContext {
-    /// Has no effect. Released programs name it.
-    pub cutoffs: CardinalityCutoffs,
-    /// Stored rows with `(other)` and at least this many values count as capped. It is a shard's share of the limit of earlier releases.
+    /// Stored rows with `(other)` and at least this many values count as capped. It is a shard's share of the limit on values in such rows.
     pub share: u32,
     /// The reader of the first shard adds totals that have no shards, and all other readers leave their events out.
     pub shares_totals: bool,

@@ -109,7 +109,9 @@ pub(super) fn filter_to_wire(filter: &Filter, kind_name: &str) -> v1::Filter {
         Predicate::ContainsAnyCase(text) => wire.contains_any_case = Some(text.clone()),
         Predicate::Part(part) => wire.part = Some(format!("{}/{}", part.index, part.count)),
         Predicate::List(..) => unreachable!("an item is no list"),
-        Predicate::Url(_) => unreachable!("a query is encoded before its URLs are matched"),
+        Predicate::Url(_) | Predicate::Forms(_) | Predicate::Spellings(_) | Predicate::Moved(_) => {
+            unreachable!("a query is encoded before its URLs are matched")
+        }
     }
     wire
 }

@@ -13,8 +13,6 @@ use crate::data::frames::frame::{Cells, Frame, FrameOrigin, SiteFacts};
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::schema::Schema;
 use crate::data::time::BucketStart;
-#[allow(deprecated, reason = "its released path")]
-pub use crate::released::RollupBuilder;
 use hashbrown::HashTable;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
