@@ -57,15 +57,6 @@ impl Cause {
         Self::try_from(number as i32).ok()
     }
 
-    /// Decodes the field `cause` of a message. The text beside it counts only if the sender has set no cause.
-    pub fn from_wire(number: i32, text: &str) -> Self {
-        match Self::try_from(number) {
-            Ok(Self::Unspecified) => Self::from_released_text(text),
-            Ok(cause) => cause,
-            Err(_) => Self::Other,
-        }
-    }
-
     /// Reads the cause from a text of a member up to 0.4.0.
     pub fn from_released_text(text: &str) -> Self {
         // Later in a text, these words are about a store or a region.
@@ -78,12 +69,10 @@ impl Cause {
 
 #[cfg(feature = "grpc")]
 impl Cause {
-    /// Returns the cause of an error. The message counts only if the sender has attached no cause.
+    /// Returns the cause of an error; `Other` if it has none.
     pub fn from_status(status: &Status) -> Self {
-        match status.metadata().get(METADATA) {
-            Some(name) => name.to_str().ok().and_then(Self::from_name).unwrap_or(Self::Other),
-            None => Self::from_released_text(status.message()),
-        }
+        let name = status.metadata().get(METADATA).and_then(|name| name.to_str().ok());
+        name.and_then(Self::from_name).unwrap_or(Self::Other)
     }
 
     /// Adds this cause to the metadata of an error.
@@ -111,28 +100,11 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_text_counts_only_without_a_cause() {
-        for (text, released) in [
-            ("did not answer within 2s", Cause::TimedOut),
-            ("the store did not answer", Cause::Other),
-            (
-                "2015-05-10 is kept in days only: ask with granularity 1d, for whole days",
-                Cause::WholeDaysOnly,
-            ),
-            ("refuses: limit: 99999 is not between 1 and 10000", Cause::PageTooLong),
-        ] {
-            assert_eq!(Cause::from_wire(0, text), released);
-            assert_eq!(Cause::from_wire(Cause::NotKept.into(), text), Cause::NotKept);
-            assert_eq!(Cause::from_wire(Cause::NAMES.len() as i32, text), Cause::Other);
-        }
-    }
-
     #[cfg(feature = "grpc")]
     #[test]
-    fn the_message_of_a_status_counts_only_without_a_cause() {
+    fn a_status_has_the_cause_in_its_metadata() {
         let mut status = Status::unimplemented("no such method: /tidemark.v1.Admin/Placement");
-        assert_eq!(Cause::from_status(&status), Cause::UnknownCall);
+        assert_eq!(Cause::from_status(&status), Cause::Other);
         assert_eq!(Cause::from_status(&Cause::NeedsSite.attach_to(status.clone())), Cause::NeedsSite);
         status.metadata_mut().insert(METADATA, MetadataValue::from_static("of_a_later_version"));
         assert_eq!(Cause::from_status(&status), Cause::Other);

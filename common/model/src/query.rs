@@ -437,16 +437,6 @@ impl Query {
         self.columns.len() == 1 && self.versus.is_none()
     }
 
-    /// Returns whether sums order the groups, and other measures are sketches. Nodes of 0.5.0 then take two passes, and return only the first rows.
-    pub fn benefits_from_two_passes(&self) -> bool {
-        let is_sum = |column: &QueryColumn| matches!(column.aggregate, Aggregate::Count | Aggregate::Sum(_));
-        let order = &self.columns[self.order_column()];
-        !self.group_by.is_empty()
-            && is_sum(order)
-            && !self.columns.iter().all(is_sum)
-            && !self.counts_readers()
-    }
-
     /// Empty columns for a partial: those of the query, and again for `versus`.
     pub fn empty_columns(&self) -> Vec<MeasureColumn> {
         let columns = || self.columns.iter().map(|column| MeasureColumn::new(column.cell_aggregate()));

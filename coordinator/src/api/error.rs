@@ -43,7 +43,6 @@ impl From<AnswerError> for Status {
             let ms = MetadataValue::from(retry_after.as_millis() as u64);
             status.metadata_mut().insert(RETRY_METADATA, ms);
         }
-        // Without any cause, clients would search the message, which can quote the query.
         cause(&error).unwrap_or(Cause::Other).attach_to(status)
     }
 }

@@ -118,7 +118,7 @@ impl Refusal {
             !is_of_stranger && copy.site.is_empty() && copy.reason() == Reason::SiteNotAllowed;
         let cause = if !is_whole_post {
             Cause::Rejected(copy.reason().name())
-        } else if v1::Cause::from_wire(copy.cause, &copy.message) == v1::Cause::OriginNotAllowed {
+        } else if copy.cause() == v1::Cause::OriginNotAllowed {
             Cause::Origin(address.map(|url| url.origin().ascii_serialization()).unwrap_or_default())
         } else if names_site || named_site.is_empty() {
             Cause::UnknownSite

@@ -120,6 +120,7 @@ fn post(site: &str, url: &str, message: &str) -> v1::RefusedEvent {
         refused_at_ms: NOW.as_unix_ms() - 10_000,
         reason: Reason::SiteNotAllowed.into(),
         message: message.to_owned(),
+        cause: if message == ORIGIN { v1::Cause::OriginNotAllowed } else { v1::Cause::Other }.into(),
         content: Some(Content::Other(body.to_string().into())),
         ..v1::RefusedEvent::default()
     }

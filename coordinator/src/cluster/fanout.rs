@@ -9,7 +9,6 @@ use futures::stream::FuturesUnordered;
 use std::error::Error as _;
 use std::future::Future;
 use std::time::Duration;
-use tidemark_model::query::export::TIMED_OUT;
 use tidemark_proto::SCHEMA_METADATA;
 use tidemark_proto::v1::Cause;
 use tidemark_server::net::link::{AddressError, cause_of};
@@ -60,7 +59,7 @@ impl Deadline {
     pub(crate) fn timeout_failure(self) -> NodeFailure {
         NodeFailure {
             cause: Cause::TimedOut,
-            ..NodeFailure::new(format!("{TIMED_OUT} within {:?}", self.allowed))
+            ..NodeFailure::new(format!("did not answer within {:?}", self.allowed))
         }
     }
 }
@@ -130,7 +129,7 @@ impl From<Status> for NodeFailure {
             }
             // tonic reports its own timeout as a cancellation.
             Code::DeadlineExceeded | Code::Cancelled => {
-                Self { cause: Cause::TimedOut, ..Self::new(format!("{TIMED_OUT} in time")) }
+                Self { cause: Cause::TimedOut, ..Self::new("did not answer in time") }
             }
             Code::FailedPrecondition if status.metadata().contains_key(SCHEMA_METADATA) => {
                 Self { cause: Cause::Other, lacks_schema: true, ..Self::new(message) }
@@ -170,8 +169,6 @@ where
 mod tests {
     use super::*;
     use std::future::{pending, ready};
-    use tidemark_model::query::partial::TooManyRows;
-    use tidemark_model::query::scan::TooManyUrls;
 
     #[tokio::test]
     async fn replies_come_in_the_order_of_the_calls_and_a_late_one_is_a_failure() {
@@ -201,9 +198,10 @@ mod tests {
     #[test]
     fn a_refusal_for_too_many_groups_differs_from_an_overloaded_node() {
         let refusal = |status: Status| NodeFailure::from(status).refusal.unwrap();
-        for over_limit in [TooManyRows.to_string(), TooManyUrls.to_string()] {
-            assert!(refusal(Status::invalid_argument(over_limit)).is_over_limit());
-        }
+        assert!(
+            refusal(Cause::QueryTooLarge.attach_to(Status::invalid_argument("too many groups")))
+                .is_over_limit()
+        );
         let busy = refusal(Status::resource_exhausted("too many queries"));
         assert_eq!((busy.is_over_limit(), busy.is_permanent()), (false, false));
         assert!(NodeFailure::from(Status::internal("x")).refusal.is_none());

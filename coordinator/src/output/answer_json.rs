@@ -196,8 +196,10 @@ pub(crate) struct MissingJson {
 }
 
 impl From<v1::Missing> for MissingJson {
-    fn from(v1::Missing { node, shards, share, reason, cause }: v1::Missing) -> Self {
-        Self { node, shards, share, cause: v1::Cause::from_wire(cause, &reason), reason }
+    fn from(missing: v1::Missing) -> Self {
+        let cause = missing.cause();
+        let v1::Missing { node, shards, share, reason, .. } = missing;
+        Self { node, shards, share, reason, cause }
     }
 }
 

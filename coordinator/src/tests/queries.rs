@@ -174,7 +174,8 @@ async fn the_next_query_uses_a_new_view() {
 #[tokio::test]
 async fn one_node_with_too_many_groups_refuses_the_whole_query() {
     let cluster = TestCluster::of(2).await;
-    cluster.nodes[0].set_behavior(Behavior::Fails(Status::invalid_argument(TooManyRows.to_string())));
+    let too_large = Cause::QueryTooLarge.attach_to(Status::invalid_argument(TooManyRows.to_string()));
+    cluster.nodes[0].set_behavior(Behavior::Fails(too_large));
     let reply = cluster.post("/v1/query", by_url().to_string()).await;
     assert_eq!((reply.status, &reply.json()["code"]), (400, &json!("invalid_argument")));
     assert!(reply.text().contains("narrow the range"), "{}", reply.text());
@@ -197,12 +198,11 @@ async fn the_cause_of_a_refusal_decides_whatever_its_message() {
 }
 
 #[tokio::test]
-async fn a_call_for_nodes_is_refused_with_a_cause_and_the_released_words() {
+async fn a_call_for_nodes_is_refused_with_a_cause() {
     let cluster = TestCluster::of(0).await;
     let mut admin = v1::admin_client::AdminClient::new(cluster.channel().await);
     let status = admin.placement(v1::PlacementRequest {}).await.unwrap_err();
     assert_eq!(status.metadata().get("tidemark-cause").unwrap(), "unknown_call");
-    assert_eq!(Cause::from_released_text(status.message()), Cause::UnknownCall);
 }
 
 #[tokio::test]

@@ -554,9 +554,8 @@ mod tests {
     }
 
     #[test]
-    fn a_day_without_hours_has_the_words_that_released_coordinators_look_for() {
+    fn a_day_without_hours_has_the_cause_whole_days_only() {
         let day = DayStart::of(BucketStart::from_unix_seconds(0).unwrap());
-        let (cause, text) = remedy(&query("17T10:07:30"), day);
-        assert_eq!([cause, Cause::from_released_text(text)], [Cause::WholeDaysOnly; 2]);
+        assert_eq!(remedy(&query("17T10:07:30"), day).0, Cause::WholeDaysOnly);
     }
 }

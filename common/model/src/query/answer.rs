@@ -16,6 +16,7 @@ use crate::data::frames::measure::unique::STANDARD_ERROR;
 use crate::data::schema::Aggregate;
 use crate::data::time::{EventTime, Granularity};
 use crate::query::partial::Partial;
+use crate::query::scan::ranks_urls_by_sums;
 use crate::query::statistic::read;
 use crate::query::{Query, QueryMeasure};
 use bounds::Estimates;
@@ -84,7 +85,8 @@ fn compare_rows<K: Ord>(partial: &Partial, a: u32, b: u32, key: impl Fn(u32) -> 
 /// Returns whether nodes may have more rows than they returned. Nodes return one row more than the limit, but never more than
 /// the largest limit.
 fn may_lack_rows(partial: &Partial, query: &Query) -> bool {
-    let nodes_truncate = query.has_shard_local_groups() || query.benefits_from_two_passes();
+    let nodes_truncate =
+        query.has_shard_local_groups() || ranks_urls_by_sums(query) && !query.needs_all_rows();
     nodes_truncate && query.limit >= query.max_limit() && partial.has_step_with(query.limit)
 }
 
@@ -127,7 +129,6 @@ fn answer_row(partial: &Partial, query: &Query, row: usize, width: usize, estima
 /// Returns the facts of an answer with these rows.
 fn facts(partial: &Partial, rows: &[u32], query: &Query, now: EventTime) -> v1::Facts {
     let facts = &partial.facts;
-    let gaps = facts.gaps_with_causes();
     let text = |time: Option<EventTime>| time.map(|time| query.calendar.format(time)).unwrap_or_default();
     let age = |newest: i64| u64::try_from(now.as_unix_ms().saturating_sub(newest)).unwrap_or(0);
     v1::Facts {
@@ -141,7 +142,7 @@ fn facts(partial: &Partial, rows: &[u32], query: &Query, now: EventTime) -> v1::
         limit: query.limit as u32,
         capped: facts.capped.iter().cloned().collect(),
         ignored: facts.missed_names.iter().filter(|name| !query.reads(name)).cloned().collect(),
-        missing: gaps.iter().map(|(cause, text)| missing_history(cause, text)).collect(),
+        missing: facts.gaps.iter().map(|(cause, text)| missing_history(cause, text)).collect(),
         running_from: text(query.running_from()),
         versus_until: text(query.versus_until()),
         timezone: query.calendar.timezone.to_string(),

@@ -20,8 +20,6 @@ const FIRST_PAGE_ROWS: u32 = MAX_LIMIT as u32 - 1;
 const PAGE_ROWS: u32 = MAX_PART_LIMIT as u32 - 1;
 /// Pages that replace a page with too many rows.
 const SPLIT: u32 = 4;
-/// Beginning of the reason for missing data if a node exceeds the time limit of a query. Releases up to 0.4.0 look for it.
-pub const TIMED_OUT: &str = "did not answer";
 /// Largest number of parts. Then the page has a single value, and another group is split.
 const MAX_VALUE_PARTS: u32 = 1 << 24;
 /// Pauses before a page with missing data is asked for again.
@@ -109,10 +107,7 @@ impl Pages {
     pub fn judge(&mut self, answer: &v1::Answer) -> Result<PageOutcome, PageTooLarge> {
         let default = v1::Facts::default();
         let facts = answer.facts.as_ref().unwrap_or(&default);
-        let is_slow = has_gap(facts, Cause::TimedOut);
-        if has_gap(facts, Cause::PageTooLong) && self.shorten_pages() {
-            return Ok(PageOutcome::Repeat(Duration::ZERO));
-        }
+        let is_slow = facts.missing.iter().any(|missing| missing.cause() == Cause::TimedOut);
         if !facts.complete && is_slow && self.is_first() && !self.groups.is_empty() {
             self.split_page(None)?;
             return Ok(PageOutcome::Split);
@@ -191,10 +186,6 @@ impl Pages {
     }
 }
 
-fn has_gap(facts: &v1::Facts, cause: Cause) -> bool {
-    facts.missing.iter().any(|missing| Cause::from_wire(missing.cause, &missing.reason) == cause)
-}
-
 fn has_several_values(answer: &v1::Answer, group: &str) -> bool {
     let Some(at) = answer.columns.iter().position(|column| column == group) else { return false };
     let mut values = answer.rows.iter().filter_map(|row| row.values.get(at));
@@ -221,8 +212,9 @@ mod tests {
         answer(rows, v1::Facts { truncated: true, complete: true, ..v1::Facts::default() })
     }
 
-    fn missing(reason: &str) -> v1::Answer {
-        let missing = v1::Missing { reason: reason.to_owned(), ..v1::Missing::default() };
+    fn missing(cause: Cause, reason: &str) -> v1::Answer {
+        let missing =
+            v1::Missing { reason: reason.to_owned(), cause: cause.into(), ..v1::Missing::default() };
         answer(&[("/a", "DE")], v1::Facts { missing: vec![missing], ..v1::Facts::default() })
     }
 
@@ -271,7 +263,7 @@ mod tests {
     #[test]
     fn a_slow_page_is_split_at_first_and_repeated_afterwards() {
         let mut pages = pages();
-        let slow = missing("did not answer within 2s");
+        let slow = missing(Cause::TimedOut, "did not answer within 2s");
         assert_eq!(pages.judge(&slow), Ok(PageOutcome::Split));
         let query = pages.next_query();
         for pause in PAUSES {
@@ -287,7 +279,7 @@ mod tests {
 
     #[test]
     fn an_export_of_incomplete_data_begins_without_delay() {
-        let unreachable = missing("cannot be reached: connection refused");
+        let unreachable = missing(Cause::Unavailable, "cannot be reached: connection refused");
         let partial = PageOutcome::Partial("cannot be reached: connection refused".into());
         assert_eq!(pages().judge(&unreachable), Ok(partial));
     }
@@ -301,24 +293,12 @@ mod tests {
     }
 
     #[test]
-    fn members_of_earlier_versions_get_smaller_pages() {
-        let mut pages = pages();
-        pages.split().unwrap();
-        assert!(!pages.accept_limit("filters[0]: is invalid"));
-        assert!(pages.accept_limit("limit: 99999 is not between 1 and 10000"));
-        assert_eq!(pages.next_query().unwrap().limit, FIRST_PAGE_ROWS);
-        assert!(!pages.accept_limit("limit: 9999 is not between 1 and 10000"));
-    }
-
-    #[test]
     fn the_cause_of_a_gap_decides_whatever_its_text() {
         for (cause, reason, outcome) in [
             (Cause::TimedOut, "was slow", PageOutcome::Split),
-            (Cause::Unavailable, TIMED_OUT, PageOutcome::Partial(TIMED_OUT.into())),
+            (Cause::Unavailable, "did not answer", PageOutcome::Partial("did not answer".into())),
         ] {
-            let mut answer = missing(reason);
-            answer.facts.as_mut().unwrap().missing[0].set_cause(cause);
-            assert_eq!(pages().judge(&answer), Ok(outcome));
+            assert_eq!(pages().judge(&missing(cause, reason)), Ok(outcome));
         }
     }
 }

@@ -44,11 +44,11 @@ use tidemark_proto::v1;
 /// Most rows of a partial. A query that needs more is refused.
 pub const MAX_PARTIAL_ROWS: usize = 1_000_000;
 
-/// Remedy for a query that exceeds a limit on groups. Releases up to 0.4.0 search errors for these words, so they must not change.
+/// Remedy for a query that exceeds a limit on groups.
 pub const ASK_FOR_LESS: &str = "narrow the range, filter, or group by less";
 
-/// Words in the gap for stored days that know no kinds of events. Nodes of 0.5.0 write the same.
-pub const ONLY_SUMS: &str = "only the sums of an earlier release";
+/// Words in the gap for stored days that know no kinds of events. The lookup of facts of pages searches gaps for them.
+pub const ONLY_SUMS: &str = "only sums in place of events";
 
 /// The query needs more rows than a node may hold for it. Narrow the range, filter, or group by less.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -496,7 +496,6 @@ impl Partial {
             values: group.values.iter().map(str::to_owned).collect(),
             ids: id_column(&group.ids),
         });
-        let gaps = self.facts.gaps_with_causes();
         v1::Partial {
             time: id_column(&self.time),
             row_count: self.len() as u32,
@@ -508,8 +507,8 @@ impl Partial {
                 newest_event_ms: self.facts.newest_event_ms,
                 rollups_from_memory: self.facts.rollups_from_memory,
                 rollups_from_history: self.facts.rollups_from_history,
-                gaps: gaps.texts(),
-                gap_causes: gaps.wire_causes(),
+                gaps: self.facts.gaps.texts(),
+                gap_causes: self.facts.gaps.wire_causes(),
                 late: self.facts.late,
                 rejected: self.facts.rejected,
                 capped: self.facts.capped.iter().cloned().collect(),
@@ -564,7 +563,7 @@ impl Partial {
             newest_event_ms: facts.newest_event_ms,
             rollups_from_memory: facts.rollups_from_memory,
             rollups_from_history: facts.rollups_from_history,
-            gaps: BTreeSet::new(),
+            gaps: Gaps::default(),
             late: facts.late,
             rejected: facts.rejected,
             capped: facts.capped.into_iter().collect(),

@@ -341,16 +341,14 @@ mod tests {
     }
 
     #[test]
-    fn a_denial_has_its_cause_and_the_words_that_released_dashboards_look_for() {
-        for forbidden in [
-            Forbidden::Site,
-            Forbidden::AllSites,
-            Forbidden::Scope(Scope::Query),
-            Forbidden::Scope(Scope::Events),
+    fn a_denial_has_its_cause() {
+        for (forbidden, cause) in [
+            (Forbidden::Site, Cause::NeedsSite),
+            (Forbidden::AllSites, Cause::NeedsAllSites),
+            (Forbidden::Scope(Scope::Query), Cause::NeedsScopeQuery),
+            (Forbidden::Scope(Scope::Events), Cause::NeedsScopeEvents),
         ] {
-            let status = Status::from(forbidden);
-            let released = Cause::from_released_text(status.message());
-            assert_eq!(status.metadata().get("tidemark-cause").unwrap(), released.name());
+            assert_eq!(Cause::from_status(&Status::from(forbidden)), cause);
         }
     }
 }

@@ -146,7 +146,6 @@ impl Export {
                     self.pages.split().map_err(too_large)?;
                     continue;
                 }
-                Err(AnswerError::Refused { message, .. }) if self.pages.accept_limit(&message) => continue,
                 Err(error) => return Err(error.into()),
             };
             let outcome = match self.pages.judge(&answer.value) {

@@ -22,7 +22,6 @@ pub(super) async fn unknown_route(headers: HeaderMap, uri: Uri) -> Response {
     if headers.get(CONTENT_TYPE).is_some_and(is_grpc) {
         let is_for_nodes = NODE_SERVICES.iter().any(|service| uri.path().starts_with(service));
         let remedy = if is_for_nodes { WRONG_MEMBER } else { "" };
-        // Released clients look for the first words.
         let status = Status::unimplemented(format!("no such method: {}{remedy}", uri.path()));
         return Cause::UnknownCall.attach_to(status).into_http::<Body>();
     }

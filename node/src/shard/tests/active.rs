@@ -41,7 +41,7 @@ async fn ask(cluster: &TestCluster, measure: &str, after: Duration) -> (u64, BTr
     };
     let partial = client.query_partial(request).await.unwrap().into_inner().partial.unwrap();
     let partial = Partial::from_wire(partial, &query).unwrap();
-    let gaps = partial.facts.gaps_with_causes().texts().into_iter().collect();
+    let gaps = partial.facts.gaps.texts().into_iter().collect();
     let number = answer(partial, &query, as_of).rows.first().map_or(0, |row| match row.values[0].kind {
         Some(Kind::Integer(number)) => number,
         _ => panic!("{measure} is not an integer"),

@@ -12,9 +12,6 @@ use tidemark_proto::v1::Cause;
 /// Most gaps of history that an answer lists. Further ones only make it partial.
 pub const MAX_GAPS: usize = 16;
 
-/// Separates a gap's text from the name of its cause. Released programs can list all fields of [`PartialFacts`], so causes get no field.
-const CAUSE_MARK: &str = "; cause=";
-
 /// Facts about the events and frames of a partial.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartialFacts {
@@ -24,15 +21,15 @@ pub struct PartialFacts {
     pub rollups_from_memory: u64,
     /// Frames read from segments: one bucket or day of one segment each.
     pub rollups_from_history: u64,
-    /// Parts of history that could not be read, at most [`MAX_GAPS`]. Read them with [`gaps_with_causes`](Self::gaps_with_causes).
-    pub gaps: BTreeSet<String>,
+    /// Parts of history that could not be read, at most [`MAX_GAPS`].
+    pub gaps: Gaps,
     /// True if another owner of the shards may be able to read some of the gaps.
     pub ask_another_owner: bool,
     /// Events that were sealed after their bucket had closed. They are counted.
     pub late: u64,
     /// Rejected events. They are not counted.
     pub rejected: u64,
-    /// Dimensions in which a release up to 0.5.0 has stored values as `(other)`.
+    /// Dimensions of which stored files have some values only as `(other)`.
     pub capped: BTreeSet<String>,
     /// Some names of dimensions and values that events have and the schema lacks.
     pub missed_names: BTreeSet<String>,
@@ -78,16 +75,11 @@ impl PartialFacts {
         }
     }
 
-    /// Adds a part of history that could not be read.
-    pub fn note_gap(&mut self, gap: String) {
-        if self.gaps.len() < MAX_GAPS {
-            self.gaps.insert(gap);
-        }
-    }
-
-    /// Adds a gap with its cause.
+    /// Adds a part of history that could not be read, with its cause.
     pub fn note_gap_with(&mut self, cause: Cause, text: String) {
-        self.note_gap(if cause == Cause::Other { text } else { text + CAUSE_MARK + cause.name() });
+        if self.gaps.len() < MAX_GAPS {
+            self.gaps.note(cause, text);
+        }
     }
 
     /// Adds gaps with their causes.
@@ -95,18 +87,6 @@ impl PartialFacts {
         for (cause, text) in gaps.iter() {
             self.note_gap_with(cause, text.to_owned());
         }
-    }
-
-    /// Returns the gaps. Those that were added without a cause have [`Cause::Other`].
-    pub fn gaps_with_causes(&self) -> Gaps {
-        let mut gaps = Gaps::default();
-        for gap in &self.gaps {
-            let marked =
-                gap.rsplit_once(CAUSE_MARK).and_then(|(text, name)| Some((Cause::from_name(name)?, text)));
-            let (cause, text) = marked.unwrap_or((Cause::Other, gap.as_str()));
-            gaps.note(cause, text.to_owned());
-        }
-        gaps
     }
 
     /// Adds a part that this node cannot read. Another owner may be able to: its store answers, or its memory has the part.
@@ -117,9 +97,7 @@ impl PartialFacts {
 
     /// Adds the gaps and the tables of another pass over the same data.
     pub fn merge_gaps(&mut self, other: Self) {
-        for gap in other.gaps {
-            self.note_gap(gap);
-        }
+        self.note_gaps(&other.gaps);
         self.from_tables.extend(other.from_tables);
         self.ask_another_owner |= other.ask_another_owner;
     }
@@ -132,9 +110,7 @@ impl PartialFacts {
         self.newest_event_ms = self.newest_event_ms.max(other.newest_event_ms);
         self.rollups_from_memory += other.rollups_from_memory;
         self.rollups_from_history += other.rollups_from_history;
-        for gap in &other.gaps {
-            self.note_gap(gap.clone());
-        }
+        self.note_gaps(&other.gaps);
         self.ask_another_owner |= other.ask_another_owner;
         self.late += other.late;
         self.rejected += other.rejected;

@@ -11,12 +11,9 @@ use tidemark_proto::v1::Cause;
 pub struct Gaps(BTreeMap<String, Cause>);
 
 impl Gaps {
-    /// Adds a gap. If an old and a new node report the same text, the cause that the new one knows stays.
+    /// Adds a gap, unless one has the same text.
     pub fn note(&mut self, cause: Cause, text: String) {
-        let noted = self.0.entry(text).or_insert(cause);
-        if *noted == Cause::Other {
-            *noted = cause;
-        }
+        self.0.entry(text).or_insert(cause);
     }
 
     /// Adds gaps with a common cause.
@@ -29,8 +26,19 @@ impl Gaps {
     /// Adds the fields `gaps` and `gap_causes` of a reply.
     pub fn note_wire(&mut self, texts: Vec<String>, causes: &[i32]) {
         for (at, text) in texts.into_iter().enumerate() {
-            self.note(Cause::from_wire(causes.get(at).copied().unwrap_or_default(), &text), text);
+            let cause = causes.get(at).and_then(|&cause| Cause::try_from(cause).ok());
+            self.note(cause.unwrap_or(Cause::Other), text);
         }
+    }
+
+    /// Returns the number of gaps.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns true if there is no gap.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Returns each gap with its cause.
@@ -54,15 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_of_an_old_and_a_new_node_is_listed_once_with_its_cause() {
-        let old: &[i32] = &[];
-        let new: &[i32] = &[Cause::NotKept.into()];
-        for replies in [[old, new], [new, old]] {
-            let mut gaps = Gaps::default();
-            for causes in replies {
-                gaps.note_wire(vec!["gone".to_owned()], causes);
-            }
-            assert_eq!(gaps.iter().collect::<Vec<_>>(), [(Cause::NotKept, "gone")]);
+    fn a_gap_of_two_nodes_is_listed_once_with_its_cause() {
+        let mut sent = Gaps::default();
+        sent.note(Cause::NotKept, "gone".to_owned());
+        let mut gaps = Gaps::default();
+        for _ in 0..2 {
+            gaps.note_wire(sent.texts(), &sent.wire_causes());
         }
+        assert_eq!(gaps.iter().collect::<Vec<_>>(), [(Cause::NotKept, "gone")]);
     }
 }
