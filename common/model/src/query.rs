@@ -25,7 +25,9 @@ mod urls;
 pub mod versus;
 mod wire;
 
+use corrections::MovedPredicate;
 pub use forms::begins_with_date;
+use forms::{FormsPredicate, SpellingsPredicate};
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
 pub use top::shortlist::{ListStage, NodeSums};
@@ -252,8 +254,13 @@ pub enum Predicate {
     /// Part of all values.
     Part(ValuePart),
     /// URLs in all their spellings. [`Predicate::match_urls`] makes it from a condition as it was written.
-    /// [`Predicate::for_field`] does the same for the two forms of headlines, authors and other values of a story.
     Url(Box<UrlPredicate>),
+    /// Both forms of headlines, authors and other values of a story. [`Predicate::for_field`] makes it.
+    Forms(Box<FormsPredicate>),
+    /// Codes and campaigns in upper and lower case. [`Predicate::for_field`] makes it.
+    Spellings(Box<SpellingsPredicate>),
+    /// Pages with all addresses that an owner has moved to them. [`Query::correct`] makes it.
+    Moved(Box<MovedPredicate>),
     /// Lists of which any item satisfies a condition. A negated condition must hold for all items.
     List(ListDimension, Box<Self>),
 }
@@ -282,6 +289,8 @@ impl Predicate {
     pub fn passes_on(&self, site: &str, value: &str) -> bool {
         match self {
             Self::Url(urls) => urls.passes(Some(site), value),
+            Self::Forms(forms) => forms.passes(site, value),
+            Self::Moved(moved) => moved.passes(site, value),
             _ => self.passes(value),
         }
     }
@@ -300,6 +309,9 @@ impl Predicate {
             Self::ContainsAnyCase(text) => contains_any_case(value, text),
             Self::Part(part) => part.includes(value),
             Self::Url(urls) => urls.passes(None, value),
+            Self::Forms(forms) => forms.passes("", value),
+            Self::Spellings(spellings) => spellings.passes(value),
+            Self::Moved(moved) => moved.passes("", value),
             Self::List(list, on_item) => match &**on_item {
                 Self::In(names) => list.has_name(value, names),
                 Self::NotIn(names) => !list.has_name(value, names),
@@ -423,16 +435,6 @@ impl Query {
     /// Returns whether the measure that orders the rows is the only one of the query.
     pub fn needs_only_order_measure(&self) -> bool {
         self.columns.len() == 1 && self.versus.is_none()
-    }
-
-    /// Returns whether sums order the groups, and other measures are sketches. Nodes of 0.5.0 then take two passes, and return only the first rows.
-    pub fn benefits_from_two_passes(&self) -> bool {
-        let is_sum = |column: &QueryColumn| matches!(column.aggregate, Aggregate::Count | Aggregate::Sum(_));
-        let order = &self.columns[self.order_column()];
-        !self.group_by.is_empty()
-            && is_sum(order)
-            && !self.columns.iter().all(is_sum)
-            && !self.counts_readers()
     }
 
     /// Empty columns for a partial: those of the query, and again for `versus`.
