@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Tests of compatibility read files of the released commits.
+          # The upgrade test reads files of the previous release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v5

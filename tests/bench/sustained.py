@@ -16,7 +16,7 @@ from bench.measure import cpu_seconds, positive, proc_number
 from bench.peers import environment
 from neighbours import seaweedfs
 from nodes import Process, Server, fetch, free_port
-from released.session import Session
+from session import Session
 
 # With the default of an hour, hardly any merge would fall into a run.
 COMPACT_AFTER_SECONDS = 300
@@ -147,7 +147,7 @@ def main() -> None:
     seaweedfs.install()
     # A terminated benchmark stops its processes and removes its files, too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
-    with tempfile.TemporaryDirectory(prefix="tidemark-bench-") as folder, Session(arguments.program, pathlib.Path(folder), {}) as session:
+    with tempfile.TemporaryDirectory(prefix="tidemark-bench-") as folder, Session(arguments.program, pathlib.Path(folder)) as session:
         if arguments.logs:
             arguments.logs.mkdir(parents=True, exist_ok=True)
             session.callback(keep_logs, session.folder, arguments.logs)

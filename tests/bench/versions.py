@@ -200,7 +200,7 @@ def measure_import(program: pathlib.Path, log: str, days: float) -> Run:
         file = pathlib.Path(folder, "access.log")
         file.write_text(log)
         before = cpu_seconds(node.pid)
-        sender = Process([program, "import", file, "--site", SITE, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"])
+        sender = Process([program, "import", file, "--site", SITE, "--node", f"http://{node.grpc}", "--state", f"{folder}/state"])
         _, status, usage = os.wait4(sender.pid, 0)
         sender.returncode = os.waitstatus_to_exitcode(status)
         expected, counted = log.count("\n"), views(node.port, days)

@@ -15,7 +15,7 @@ from neighbours.browser import Browser
 from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_debian, main, recipe, replaced, run
 from neighbours.traffic import SITE
 from nodes import TIMEOUT, free_port, until
-from released.session import Session, request
+from session import Session, request
 
 INSTALLATION = TARGET / "caddy"
 OPTIONS = "{\nadmin off\nauto_https off\ndefault_bind 127.0.0.1\n}\n"

@@ -16,7 +16,7 @@ from typing import Any
 from neighbours.tools import from_pypi, main
 from neighbours.traffic import Event, make_events, send
 from nodes import until
-from released.session import Session
+from session import Session
 
 PACKAGES = "deltalake==1.7.0 duckdb==1.5.5 duckdb-extensions==1.5.5 duckdb-extension-delta==1.5.5 polars==2.2.0 pyarrow==27.0.0"
 ENVIRONMENT = Path(__file__).resolve().parents[2] / "target" / "delta-readers"

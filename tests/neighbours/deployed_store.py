@@ -18,7 +18,7 @@ from pathlib import Path
 from neighbours import seaweedfs
 from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_conda, from_debian, from_pypi, main, recipe, replaced, run
 from neighbours.traffic import make_events, send, views_by_page
-from released.session import Session, request
+from session import Session, request
 
 BUSYBOX = TARGET / "busybox"
 COMPOSE = ROOT / "deploy/compose"

@@ -1,4 +1,4 @@
-"""Applies the manifests to a Kubernetes API server: as a new installation, and over those of each release.
+"""Applies the manifests to a Kubernetes API server: as a new installation, and over those of the previous release.
 
     PYTHONPATH=tests python3 tests/neighbours/kubernetes.py PROGRAM
 
@@ -12,8 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_conda, main, recipe, run
-from released.cases import COMMITS
-from released.session import Session
+from session import Session
 
 VERSION = "1.34"
 PROGRAMS = TARGET / f"kubernetes-{VERSION}/bin"
@@ -84,16 +83,14 @@ def check_pod(session: Session, namespace: str, spec: dict[str, Any]) -> None:
     assert 'violates PodSecurity "restricted' in session.run(f"create --dry-run=server -f {file}", KUBECTL).stderr
 
 
-def released_manifests(session: Session) -> dict[str, Path]:
-    folders = {}
-    for version, commit in COMMITS.items():
-        archive = subprocess.run(["git", "archive", f"--prefix={version}/", commit, MANIFESTS], cwd=ROOT, capture_output=True)
-        if archive.returncode != 0:
-            print(f"SKIPPED: the upgrade from {version}: {archive.stderr.decode().strip()}")
-            continue
-        subprocess.run(["tar", "x"], cwd=session.folder, input=archive.stdout, check=True)
-        folders[version] = session.folder / version / MANIFESTS
-    return folders
+def previous_manifests(session: Session) -> Path | None:
+    commit = (ROOT / "tests/upgrade/commit").read_text().strip()
+    archive = subprocess.run(["git", "archive", "--prefix=previous/", commit, MANIFESTS], cwd=ROOT, capture_output=True)
+    if archive.returncode != 0:
+        print(f"SKIPPED: the upgrade of the manifests: this checkout lacks the commit {commit}")
+        return None
+    subprocess.run(["tar", "x"], cwd=session.folder, input=archive.stdout, check=True)
+    return session.folder / "previous" / MANIFESTS
 
 
 def check_manual(session: Session) -> None:
@@ -111,19 +108,19 @@ def check_manual(session: Session) -> None:
 
 def check_all(session: Session) -> None:
     start_server(session)
-    releases = released_manifests(session)
+    previous = previous_manifests(session)
     for build, namespace in NAMESPACES.items():
         current = ROOT / MANIFESTS / build
         templates = apply(session, current)
         for template in templates.values():
             check_pod(session, namespace, template["spec"])
         print(f"{build} applies, and its {len(templates)} kinds of pods are admitted", flush=True)
-        for version, folder in releases.items():
+        if previous:
             clear(session, namespace)
-            run(session, f"apply -k {folder / build}", KUBECTL)
+            run(session, f"apply -k {previous / build}", KUBECTL)
             upgraded = apply(session, current)
-            assert upgraded == templates, f"from {version}:\n{upgraded}\nnew:\n{templates}"
-            print(f"{build}: the upgrade from {version} gives the same pods", flush=True)
+            assert upgraded == templates, f"upgraded:\n{upgraded}\nnew:\n{templates}"
+            print(f"{build}: the upgrade gives the same pods", flush=True)
     check_manual(session)
 
 

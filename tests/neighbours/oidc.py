@@ -10,7 +10,7 @@ import tomllib
 
 from neighbours.browser import Browser
 from neighbours.tools import ROOT, Neighbour, free_ports, main, recipe, replaced, require, run
-from released.session import Session, request
+from session import Session, request
 
 # The lock file of the browser tests has the provider.
 PACKAGES = ROOT / "coordinator/dashboard/e2e"

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 
 from neighbours.tools import ROOT, TARGET, Neighbour, free_ports, from_debian, main, replaced
 from neighbours.traffic import make_events, send, views_by_page
-from released.session import Server, Session, request
+from session import Server, Session, request
 
 # `deploy/check` unpacks the same package here.
 INSTALLATION = TARGET / "deploy-check/prometheus"

@@ -16,7 +16,7 @@ from pathlib import Path
 from neighbours.tools import TARGET, free_ports, from_conda, main, require, run
 from neighbours.traffic import Event, make_events, send, views_by_page
 from nodes import Process, until
-from released.session import Server, Session
+from session import Server, Session
 
 VERSION = "4.18"
 WEED = TARGET / f"seaweedfs-{VERSION}/bin/weed"

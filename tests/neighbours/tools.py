@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from nodes import Process, free_port
-from released.session import Session
+from session import Session
 
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = ROOT / "target"
@@ -98,7 +98,7 @@ def main(product: str, install: Callable[[], None], check: Callable[[Session], N
     except (OSError, subprocess.SubprocessError) as error:
         print(f"SKIPPED: {product} cannot be installed: {error}")
         return
-    with tempfile.TemporaryDirectory(prefix="neighbour-") as folder, Session(program, Path(folder), {}) as session:
+    with tempfile.TemporaryDirectory(prefix="neighbour-") as folder, Session(program, Path(folder)) as session:
         try:
             check(session)
         except Exception:

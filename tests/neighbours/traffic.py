@@ -3,7 +3,7 @@
 import datetime as dt
 from typing import Any
 
-from released.session import Server, request
+from session import Server, request
 
 SITE = "example.com"
 Event = dict[str, Any]

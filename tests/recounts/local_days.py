@@ -175,7 +175,7 @@ def main() -> None:
         long = ["--keep-five-minutes", "20years", "--keep-raw", "20years"]
         node = Node(program, folder, ZONES, *unflushed, *long)
         for site in map(site_of, ZONES):
-            to = ["--site", site, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"]
+            to = ["--site", site, "--node", f"http://{node.grpc}", "--state", f"{folder}/state"]
             subprocess.run([program, "import", log.path, *to], check=True, stdout=subprocess.DEVNULL)
         compare(node, log, "memory", ZONES)
         node.stop()

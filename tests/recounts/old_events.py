@@ -24,7 +24,7 @@ Rows = list[tuple]
 def start_with_months(program: str, folder: str, log: CountedLog) -> Node:
     node = Node(program, folder, ZONES, "--settle", "1h", "--keep-raw", "20years")
     for site in map(site_of, ZONES):
-        to = ["--site", site, "--to", f"http://{node.grpc}", "--state", f"{folder}/state"]
+        to = ["--site", site, "--node", f"http://{node.grpc}", "--state", f"{folder}/state"]
         subprocess.run([program, "import", log.path, *to], check=True, stdout=subprocess.DEVNULL)
     node.stop()
     node = Node(program, folder, ZONES, "--settle", "0s", "--compact-after", "20years", "--keep-raw", "20years", "--keep", "1s")

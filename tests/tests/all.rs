@@ -12,3 +12,4 @@ mod forms;
 mod ingest;
 mod operations;
 mod repository;
+mod upgrade;

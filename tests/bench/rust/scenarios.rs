@@ -218,7 +218,7 @@ impl Scenario {
 const WARM: &[&str] = &["--rate", "5000", "--for", "2s", "--run", "warm"];
 
 fn members(cluster: &Cluster) -> [&str; 4] {
-    ["--to", cluster.node(0), "--at", cluster.coordinator()]
+    ["--node", cluster.node(0), "--at", cluster.coordinator()]
 }
 
 fn figures_of(report: &Value, server: f64, generator: f64, memory_bytes: u64) -> Value {
@@ -257,7 +257,7 @@ async fn measure_day() -> Value {
     let quiet = ["--log", "warn,tidemark_node::start=info"];
     let node = Process::start(&[&serves[..], &keeps_all, &quiet].concat(), "the node serves").await.unwrap();
     until_ready(std::slice::from_ref(&address)).await;
-    let to = ["--to", &address];
+    let to = ["--node", &address];
     load(&to, WARM).await;
     let cpu_before = cpu_seconds(node.id());
     let memory_before = resident_bytes(node.id());

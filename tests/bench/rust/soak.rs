@@ -79,7 +79,7 @@ async fn fill(cluster: &Cluster) {
     let to = format!("http://{}", cluster.node(0));
     let at = format!("http://{}", cluster.coordinator());
     let load = [
-        "loadgen", "--to", &to, "--at", &at, "--rate", "20000", "--for", "60s", "--sites", "5", "--urls",
+        "loadgen", "--node", &to, "--at", &at, "--rate", "20000", "--for", "60s", "--sites", "5", "--urls",
         "20000",
     ];
     let past =
@@ -98,7 +98,7 @@ async fn generate(cluster: &Cluster, until: Instant) -> BTreeMap<String, u32> {
             break;
         }
         let seed = seed.to_string();
-        let load = ["loadgen", "--to", &to, "--at", &at, "--rate", RATE, "--for", RUN, "--seed", &seed];
+        let load = ["loadgen", "--node", &to, "--at", &at, "--rate", RATE, "--for", RUN, "--seed", &seed];
         let about =
             ["--sites", "5", "--urls", "20000", "--visitors", "50000", "--late", "0.01", "--late-by", "2min"];
         let askers = ["--queries", "5", "--subscribers", "20", "--producers", "3", "--verify"];

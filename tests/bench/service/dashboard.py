@@ -26,7 +26,7 @@ REQUEST_HEAD = (
 
 
 def separate_subscriptions(site: int) -> list[dict]:
-    """Returns those of the first screen of 0.3.0's dashboard. The first one has the site's total of views."""
+    """Returns 20 subscriptions that are no screen, as a custom dashboard sends them. The first one has the site's total of views."""
     figures = ["views", "visitors", "engaged_ms", "bounce_rate", "visit_duration_ms"]
     load = ["load_ms.p50", "load_ms.p95", "load_ms.p99"]
     active, ended = {"from": "-5m", "measures": ["active"]}, {"to": "-5m", "versus": "week"}
@@ -56,7 +56,7 @@ def separate_subscriptions(site: int) -> list[dict]:
 
 
 def view_subscriptions(view: str) -> list[dict]:
-    """Returns the queries of a view of today's dashboard, with their intervals. A test keeps the manual's page equal to its requests."""
+    """Returns the queries of a view of the dashboard, with their intervals. A test keeps the manual's page equal to its requests."""
     text = (ROOT / "docs" / "views.md").read_text().split(f"\n## {view}\n")[1].split("```json")[1]
     today = datetime.datetime.now(datetime.UTC).date()
     text = re.sub(r'"from":"[\d-]{10}","to":"[\d-]{10}"', f'"from":"{today}","to":"{today + datetime.timedelta(1)}"', text)

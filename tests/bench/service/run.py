@@ -188,8 +188,7 @@ def committed_bytes(members: Cluster, events: int) -> float:
 
     until("all owners know all commits", is_committed, timeout=3 * STEP_SECONDS)
     until("the tables are merged", is_merged, timeout=STEP_SECONDS)
-    # Version 0.4.0 has no metric for closed tables alone.
-    return members.metric("rollup_bytes") / members.metric("rollup_rows")
+    return members.metric("closed_table_bytes") / members.metric("closed_table_rows")
 
 
 def run_once(setup: Setup, options: argparse.Namespace, traffic: Traffic, figures: dict[str, float]) -> None:

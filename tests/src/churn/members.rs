@@ -3,11 +3,11 @@
 //! Owns: their command lines, starting and stopping them, and their view of each other.
 //! Does not own: the program (`processes`), network namespaces.
 
-use crate::clusters::processes::{Process, program};
+use crate::clusters::processes::Process;
 use crate::clusters::secured::{SECURED, dial, is_secured, url};
 use crate::http::Http;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 use tidemark_client::{Link, open};
 use tidemark_proto::v1;
@@ -23,7 +23,6 @@ pub struct Member {
     pub id: String,
     /// Address, `host:port`.
     pub address: String,
-    program: PathBuf,
     by_way_of: Vec<String>,
     arguments: Vec<String>,
     ready: &'static str,
@@ -56,7 +55,6 @@ impl Member {
         Self {
             id: id.to_owned(),
             address: address.to_owned(),
-            program: program(),
             by_way_of: Vec::new(),
             arguments: arguments.map(str::to_owned).chain(secured).collect(),
             ready,
@@ -67,11 +65,6 @@ impl Member {
     /// Starts the member through another command.
     pub fn by_way_of(self, command: Vec<String>) -> Self {
         Self { by_way_of: command, ..self }
-    }
-
-    /// Uses the program of another version from the next start on.
-    pub fn run(&mut self, program: &Path) {
-        program.clone_into(&mut self.program);
     }
 
     /// Adds arguments to the command line.
@@ -96,7 +89,7 @@ impl Member {
     /// Starts the member, and waits until it serves.
     pub async fn start(&mut self) {
         let arguments: Vec<&str> = self.arguments.iter().map(String::as_str).collect();
-        let started = Process::start_program(&self.program, &self.by_way_of, &arguments, self.ready).await;
+        let started = Process::start_under(&self.by_way_of, &arguments, self.ready).await;
         self.process = Some(started.unwrap_or_else(|seen| panic!("{} does not start:\n{seen}", self.id)));
     }
 

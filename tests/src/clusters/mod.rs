@@ -4,6 +4,5 @@ pub mod benchmark;
 pub mod in_process;
 mod outdated;
 pub mod processes;
-pub mod released;
 pub mod secured;
 pub mod single_node;

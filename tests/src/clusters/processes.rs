@@ -103,19 +103,7 @@ impl Process {
     /// # Errors
     /// As [`start`](Self::start).
     pub async fn start_under(by_way_of: &[String], arguments: &[&str], ready: &str) -> Result<Self, String> {
-        Self::start_program(&program(), by_way_of, arguments, ready).await
-    }
-
-    /// Starts a program that is not necessarily the one of this version.
-    ///
-    /// # Errors
-    /// As [`start`](Self::start).
-    pub async fn start_program(
-        program: &Path,
-        by_way_of: &[String],
-        arguments: &[&str],
-        ready: &str,
-    ) -> Result<Self, String> {
+        let program = program();
         let mut command = match by_way_of {
             [] => Command::new(program),
             [first, rest @ ..] => {

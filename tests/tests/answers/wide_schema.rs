@@ -1,18 +1,15 @@
-//! Schemas with more than the 32 dimensions that released programs read.
+//! Schemas with the largest number of dimensions, in the store, in backups and in other regions.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use crate::forms::support::{days_before, until_files};
 use serde_json::{Map, Value, json};
 use std::path::Path;
-use tidemark_client::{Producer, ProducerConfig};
-use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, MAX_DIMENSIONS};
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program};
-use tidemark_tests::clusters::released::unpack_release;
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program, run};
 use tidemark_tests::http::{Http, until_ready};
 use tokio::process::Command;
 
@@ -35,26 +32,25 @@ fn dimensions(own: usize, value: &str) -> Map<String, Value> {
 /// Single node that commits and compacts late events at once.
 struct Single {
     process: Process,
-    grpc: String,
     http: Http,
     own: usize,
 }
 
 impl Single {
-    async fn start(program: &Path, data: &Path, own: usize, settings: &[&str]) -> Self {
-        Self::start_at(address(), program, data, own, settings).await
+    async fn start(data: &Path, own: usize, settings: &[&str]) -> Self {
+        Self::start_at(address(), data, own, settings).await
     }
 
-    async fn start_at(grpc: String, program: &Path, data: &Path, own: usize, settings: &[&str]) -> Self {
+    async fn start_at(grpc: String, data: &Path, own: usize, settings: &[&str]) -> Self {
         let http = address();
         let names = own_names(own).join(",");
         let mut arguments = vec!["node", "--single", "--id", "n", "--listen", &grpc, "--http", &http];
         arguments.extend(["--data", data.to_str().unwrap(), "--add-dimensions", &names, "--shards", "2"]);
         arguments.extend(["--settle", "100ms", "--keep", "0s", "--compact-after", "0s"]);
         arguments.extend_from_slice(settings);
-        let process = Process::start_program(program, &[], &arguments, READY_COORDINATOR).await.unwrap();
+        let process = Process::start(&arguments, READY_COORDINATOR).await.unwrap();
         until_ready(std::slice::from_ref(&http)).await;
-        Self { process, grpc, http: Http::new(&http), own }
+        Self { process, http: Http::new(&http), own }
     }
 
     /// Posts a view of three days ago for each value.
@@ -84,74 +80,33 @@ impl Single {
     }
 }
 
-/// Runs a command on the store, which must succeed.
-async fn run_on_store(program: &Path, data: &Path, arguments: &[&str]) {
-    let output = Command::new(program)
-        .args(arguments)
-        .args(["--since", "5d", "--data"])
-        .arg(data)
-        .output()
-        .await
-        .unwrap();
+async fn verify(data: &Path) {
+    let output = run(&["verify", "--since", "5d", "--data", data.to_str().unwrap()]).await;
     assert!(output.status.success(), "{output:?}");
-}
-
-async fn upgrade(old: &Path, keeps_data_folder: bool) {
-    let folder = tempfile::tempdir().unwrap();
-    let new = program();
-    let mut data = folder.path().join("data");
-    let node = Single::start(old, &data, 12, &[]).await;
-    node.post(&["a"]).await;
-    node.cold_answer("d11").await;
-    node.process.terminate().await;
-    if !keeps_data_folder {
-        let store = data.join("history");
-        data = folder.path().join("other");
-        std::fs::create_dir(&data).unwrap();
-        std::fs::rename(store, data.join("history")).unwrap();
-    }
-
-    let node = Single::start(&new, &data, 12, &[]).await;
-    node.http.until_complete().await;
-    node.post(&["a"]).await;
-    assert_eq!(node.answer("loyalty").await["rows"], json!([["a", 2]]));
-    node.process.terminate().await;
-
-    let node = Single::start(&new, &data, 12, &["--keep-rollback", "0s"]).await;
-    assert_eq!(node.cold_answer("loyalty").await["rows"], json!([["a", 2]]));
-    node.process.terminate().await;
-    run_on_store(&new, &data, &["verify"]).await;
-}
-
-#[tokio::test]
-async fn files_of_0_4_0_get_all_dimensions_and_lose_no_values() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "narrow files", folder.path()) else { return };
-    tokio::join!(upgrade(&old, true), upgrade(&old, false));
 }
 
 #[tokio::test]
 async fn a_new_cluster_stores_the_largest_schema_at_once_and_keeps_the_values_of_its_last_dimension() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Single::start(&program(), folder.path(), FREE, &["--dimension-values", "2"]).await;
+    let node = Single::start(folder.path(), FREE, &["--dimension-values", "2"]).await;
     node.post(&["a", "b", "c", "d"]).await;
     let last = own_names(FREE).pop().unwrap();
     let answer = node.cold_answer(&last).await;
     assert_eq!((answer["rows"].as_array().unwrap().len(), &answer["facts"]["capped"]), (4, &json!([])));
     node.process.terminate().await;
-    run_on_store(&program(), folder.path(), &["verify"]).await;
+    verify(folder.path()).await;
 }
 
 #[tokio::test]
 async fn a_day_from_before_the_channel_of_visits_says_that_it_lacks_it() {
     let folder = tempfile::tempdir().unwrap();
     let earlier = DEFAULT_DIMENSIONS[..30].join(",");
-    let node = Single::start(&program(), folder.path(), 2, &["--dimensions", &earlier]).await;
+    let node = Single::start(folder.path(), 2, &["--dimensions", &earlier]).await;
     node.post(&["a"]).await;
     node.cold_answer("d1").await;
     node.process.terminate().await;
 
-    let node = Single::start(&program(), folder.path(), 2, &[]).await;
+    let node = Single::start(folder.path(), 2, &[]).await;
     node.cold_answer("d1").await;
     let answer = node.answer("visit_channel").await;
     assert_eq!((&answer["rows"], &answer["facts"]["complete"]), (&json!([["", 1]]), &json!(false)));
@@ -168,7 +123,7 @@ async fn a_day_from_before_the_channel_of_visits_says_that_it_lacks_it() {
 #[tokio::test]
 async fn a_restored_backup_has_all_dimensions() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;
+    let node = Single::start(&folder.path().join("data"), FREE, &[]).await;
     let last = own_names(FREE).pop().unwrap();
     node.post(&["a"]).await;
     node.cold_answer(&last).await;
@@ -179,12 +134,12 @@ async fn a_restored_backup_has_all_dimensions() {
         assert!(output.status.success(), "{output:?}");
     }
     let restored = folder.path().join("restored");
-    let node = Single::start(&program(), &restored, FREE, &[]).await;
+    let node = Single::start(&restored, FREE, &[]).await;
     for name in [last.as_str(), "loyalty"] {
         assert_eq!(node.cold_answer(name).await["rows"], json!([["a", 1]]));
     }
     node.process.terminate().await;
-    run_on_store(&program(), &restored, &["verify"]).await;
+    verify(&restored).await;
 }
 
 #[tokio::test]
@@ -196,7 +151,7 @@ async fn a_new_region_gets_all_dimensions() {
     let mut nodes = Vec::new();
     for (region, grpc) in regions {
         let settings = ["--region", region, "--region-nodes", &all];
-        let node = Single::start_at(grpc, &program(), &folder.path().join(region), FREE, &settings).await;
+        let node = Single::start_at(grpc, &folder.path().join(region), FREE, &settings).await;
         if nodes.is_empty() {
             node.post(&["a"]).await;
         }
@@ -207,75 +162,9 @@ async fn a_new_region_gets_all_dimensions() {
         node.process.terminate().await;
     }
     // Without the setting, no other region can answer in its place.
-    let node = Single::start(&program(), &folder.path().join("us"), FREE, &[]).await;
+    let node = Single::start(&folder.path().join("us"), FREE, &[]).await;
     for name in [last.as_str(), "loyalty"] {
         assert_eq!(node.cold_answer(name).await["rows"], json!([["a", 1]]));
-    }
-    node.process.terminate().await;
-}
-
-#[tokio::test]
-async fn a_listed_default_that_a_release_has_filled_stays_a_default() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.4.0", "a short list of dimensions", folder.path()) else { return };
-    let data = folder.path().join("data");
-    let record = data.join("history/rules/node-n");
-    // The last start finds only the record of this version.
-    for (program, listed, own) in [
-        (old, "country,tag", ""),
-        (program(), "country,tag,city", "city"),
-        (program(), "country,tag,city", "city"),
-    ] {
-        let before = std::fs::read(&record).ok();
-        let node = Single::start(&program, &data, 1, &["--dimensions", listed]).await;
-        let config = ProducerConfig::new(format!("http://{}", node.grpc));
-        let producer = Producer::connect(config, ProducerId::from_u128(1)).await.unwrap();
-        if !own.is_empty() {
-            assert_eq!(producer.schema().unwrap().own_defaults(), [own]);
-        }
-        until("the node records its rules", WAIT_TIMEOUT, || async {
-            (std::fs::read(&record).ok() == before).then(String::new)
-        })
-        .await;
-        drop(producer);
-        node.process.terminate().await;
-    }
-}
-
-#[tokio::test]
-async fn events_of_released_edges_count_in_all_dimensions() {
-    let folder = tempfile::tempdir().unwrap();
-    let node = Single::start(&program(), &folder.path().join("data"), FREE, &[]).await;
-    for version in ["0.3.0", "0.4.0"] {
-        let Some(old) = unpack_release(version, "a wide schema", folder.path()) else { continue };
-        let listen = address();
-        let spool = folder.path().join(format!("spool-{version}"));
-        let arguments = [
-            "edge",
-            "--listen",
-            &listen,
-            "--to",
-            &node.grpc,
-            "--sites",
-            SITE,
-            "--spool",
-            spool.to_str().unwrap(),
-        ];
-        let edge = Process::start_program(&old, &[], &arguments, "the edge is listening").await.unwrap();
-        until_ready(std::slice::from_ref(&listen)).await;
-        let sent = dimensions(FREE, version);
-        let post = json!({ "site": SITE, "events": [{ "url": "/", "dimensions": sent }] });
-        let (status, reply) = Http::new(&listen).post("/v1/collect", post.to_string()).await;
-        assert!(status < 300, "{reply}");
-        for name in sent.keys() {
-            let question = json!({ "site": SITE, "filters": [{ "dimension": name, "in": [version] }] });
-            until(&format!("{name} of {version} counts"), WAIT_TIMEOUT, || async {
-                let answer = node.http.query(question.clone()).await;
-                (answer["rows"] != json!([[1]])).then(|| answer.to_string())
-            })
-            .await;
-        }
-        edge.terminate().await;
     }
     node.process.terminate().await;
 }

@@ -1,4 +1,4 @@
-//! A live answer equals the same query asked once, whatever happens to its buckets and nodes. `rolling_upgrade` does the same across versions.
+//! A live answer equals the same query asked once, whatever happens to its buckets and nodes.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use serde_json::json;

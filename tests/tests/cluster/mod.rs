@@ -6,6 +6,5 @@ mod orders;
 mod real_processes;
 mod regions;
 mod replication;
-mod rolling_upgrade;
 mod s3_cluster;
 mod upgrade;

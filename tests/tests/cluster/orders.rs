@@ -1,23 +1,56 @@
-//! Orders in two copies each, at real nodes that are killed, paused, upgraded and taken back.
+//! Orders in two copies each, at real nodes that are killed and paused.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use super::rolling_upgrade::{Cluster, SHARDS, Stop, address, start_edge};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::churn::members::{Member, until};
-use tidemark_tests::clusters::processes::{Process, program};
-use tidemark_tests::clusters::released::unpack_release;
+use tidemark_tests::churn::members::{Member, find_unsettled, until};
+use tidemark_tests::clusters::processes::{Process, free_port};
 use tidemark_tests::http::{Http, rows_of, until_ready};
 use tokio::time::sleep;
 
 const SITE: &str = "shop.example";
 /// Time in which nodes work off the spools of both edges, if other tests share their cores. A row waits behind that backlog, too.
 const BACKLOG_TIMEOUT: Duration = WAIT_TIMEOUT.saturating_mul(4);
+const SHARDS: [&str; 2] = ["--shards", "16"];
+
+fn address() -> String {
+    format!("127.0.0.1:{}", free_port())
+}
+
+async fn start_nodes(addresses: &[String], folder: &Path) -> Vec<Member> {
+    let mut nodes = Vec::new();
+    for (at, address) in addresses.iter().enumerate() {
+        // Late events are committed at once and leave memory.
+        let mut node = Member::node(&format!("n{at}"), address, &addresses.join(","), folder)
+            .with(&SHARDS)
+            .with(&["--settle", "200ms", "--keep", "0s"]);
+        node.start().await;
+        nodes.push(node);
+    }
+    until_settled(&nodes).await;
+    nodes
+}
+
+async fn until_settled(nodes: &[Member]) {
+    let addresses: BTreeMap<_, _> =
+        nodes.iter().map(|node| (node.id.clone(), node.address.clone())).collect();
+    until("the cluster is settled", WAIT_TIMEOUT, || find_unsettled(&addresses)).await;
+}
+
+async fn start_edge(nodes: &str, spool: &Path) -> (Process, Http) {
+    let listen = address();
+    let arguments = ["edge", "--listen", &listen, "--to", nodes, "--spool", spool.to_str().unwrap()];
+    let arguments = [&arguments[..], &["--sites", SITE, "--address-rate", "0"]].concat();
+    let edge = Process::start(&arguments, "the edge is listening").await.unwrap();
+    until_ready(std::slice::from_ref(&listen)).await;
+    (edge, Http::new(&listen))
+}
 
 struct Shop {
     edges: Vec<(Process, Http)>,
@@ -25,15 +58,13 @@ struct Shop {
 }
 
 impl Shop {
-    async fn open(cluster: &Cluster, edge_programs: [&Path; 2], folder: &Path) -> Self {
-        let nodes = cluster.addresses();
-        let mut coordinator = Member::coordinator("c", &address(), &nodes.join(",")).with(&SHARDS);
+    async fn open(nodes: &str, folder: &Path) -> Self {
+        let mut coordinator = Member::coordinator("c", &address(), nodes).with(&SHARDS);
         coordinator.start().await;
         until_ready(std::slice::from_ref(&coordinator.address)).await;
         let mut edges = Vec::new();
-        for (name, program) in ["page", "server"].into_iter().zip(edge_programs) {
-            let (edge, listen) = start_edge(program, SITE, &nodes, &folder.join(name)).await;
-            edges.push((edge, Http::new(&listen)));
+        for name in ["page", "server"] {
+            edges.push(start_edge(nodes, &folder.join(name)).await);
         }
         Self { edges, coordinator }
     }
@@ -104,9 +135,9 @@ async fn post(http: &Http, path: &str, body: Value) {
 #[ignore = "takes a minute: `tests/long` runs it"]
 async fn ten_thousand_orders_count_once_while_three_nodes_are_killed_and_paused() {
     let folder = tempfile::tempdir().unwrap();
-    let program = program();
-    let mut cluster = Cluster::start(&program, folder.path()).await;
-    let shop = Shop::open(&cluster, [&program; 2], folder.path()).await;
+    let addresses = [address(), address(), address()];
+    let mut nodes = start_nodes(&addresses, folder.path()).await;
+    let shop = Shop::open(&addresses.join(","), folder.path()).await;
     let selling = (0..500).map(async |post| {
         let orders = 20 * post..20 * (post + 1);
         sleep(Duration::from_millis(80 * post)).await;
@@ -123,42 +154,17 @@ async fn ten_thousand_orders_count_once_while_three_nodes_are_killed_and_paused(
     let faults = async {
         for node in 0..3 {
             sleep(Duration::from_secs(2)).await;
-            cluster.nodes[node].kill().await;
+            nodes[node].kill().await;
             sleep(Duration::from_secs(3)).await;
-            cluster.nodes[node].start().await;
+            nodes[node].start().await;
             // The pause begins while the killed node still joins.
-            let paused = &cluster.nodes[(node + 1) % 3];
+            let paused = &nodes[(node + 1) % 3];
             paused.signal("STOP").await;
             sleep(Duration::from_secs(4)).await;
             paused.signal("CONT").await;
-            cluster.until_settled("a kill and a pause").await;
+            until_settled(&nodes).await;
         }
     };
     tokio::join!(futures::future::join_all(selling), faults);
     shop.assert_once(19_000, 10_000).await;
-}
-
-/// Each stage gets new orders through three doors, and all earlier ones again on another page.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "takes a minute: `tests/long` runs it"]
-async fn orders_count_once_across_an_upgrade_from_0_5_0_and_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.5.0", "orders across versions", folder.path()) else { return };
-    let new = program();
-    let mut cluster = Cluster::start(&old, folder.path()).await;
-    let shop = Shop::open(&cluster, [&old, &new], folder.path()).await;
-    let mut copies = 0;
-    for stage in 0..7 {
-        if stage > 0 {
-            let (program, version) = if stage <= 3 { (&new, "new") } else { (&old, "released") };
-            cluster.change(stage % 3, [Stop::Kill, Stop::Terminate][stage % 2], program, version).await;
-        }
-        let first = 30 * stage as u64;
-        shop.post_rows(0..first + 10).await;
-        for edge in 0..2 {
-            shop.post_to_edge(edge, 0..first + 30, &format!("{stage}/{edge}")).await;
-            copies += first + 30;
-        }
-        shop.assert_once(copies, first + 30).await;
-    }
 }

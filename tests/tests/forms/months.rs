@@ -1,19 +1,15 @@
-//! A cluster answers random questions the same from memory, from cold days and from months, also about data of the released version.
+//! A cluster answers random questions the same from memory, from cold days and from months.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::runner::{Case, Form, compact};
-use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts, until_files};
+use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts};
 use serde_json::{Value, json};
-use std::path::Path;
 use std::time::Duration;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_node::clock::SystemClock;
 use tidemark_tests::clusters::in_process::Cluster;
-use tidemark_tests::clusters::processes::{Process, free_port, program};
-use tidemark_tests::clusters::released::unpack_release;
-use tidemark_tests::http::{Http, until_ready};
+use tidemark_tests::http::Http;
 use tidemark_tests::traffic::history_support::DAY;
 
 /// Its days are those of New York, and so is the salt of its visitors.
@@ -147,64 +143,4 @@ async fn three_nodes_answer_the_same_from_memory_days_and_months() {
     };
     let case = Case { forms: &[Form::NewDays, Form::Months], days: DAYS as usize, months: 2 };
     case.run(&mut cluster, check).await;
-}
-
-async fn start(program: &Path, data: &Path, settings: &[&str]) -> (Process, Http) {
-    let [grpc, address] = [0, 1].map(|_| format!("127.0.0.1:{}", free_port()));
-    let zone = format!("{DAILY}={NEW_YORK}");
-    let node = ["node", "--single", "--listen", &grpc, "--http", &address, "--data", data.to_str().unwrap()];
-    let old_days = [
-        "--accept-late",
-        "100d",
-        "--settle",
-        "100ms",
-        "--keep-five-minutes",
-        "100d",
-        "--site-timezone",
-        &zone,
-    ];
-    let node =
-        Process::start_program(program, &[], &[&node[..], &old_days, settings].concat(), "the node serves")
-            .await
-            .unwrap();
-    until_ready(std::slice::from_ref(&address)).await;
-    let http = Http::new(&address);
-    http.until_complete().await;
-    (node, http)
-}
-
-#[tokio::test]
-async fn days_of_the_released_version_give_its_answers_as_months() {
-    let folder = tempfile::tempdir().unwrap();
-    let Some(old) = unpack_release("0.1.0", "months of its days", folder.path()) else { return };
-    let data = folder.path().join("data");
-    let history = data.join("history");
-    let first = days_before(SystemClock.now(), 20);
-    let questions = questions(first);
-
-    let (node, http) = start(&old, &data, &[]).await;
-    post_days(&http, first, 0).await;
-    until_files(&history, "commits", 4 * DAYS as usize).await;
-    node.terminate().await;
-    let (node, http) = start(&old, &data, &["--compact-after", "0s"]).await;
-    until_files(&history, "replacements", DAYS as usize).await;
-    let (expected, _) = ask_all(&http, &questions).await;
-    node.terminate().await;
-
-    // The first table ends the time to go back.
-    let (node, http) = start(&program(), &data, &["--keep-rollback", "0s"]).await;
-    let view = json!({ "site": DAILY, "url": "/", "time": SystemClock.now().minus(Duration::from_secs(1_200)).to_string() });
-    assert_eq!(http.post("/v1/events", view.to_string()).await.1["accepted"], 1);
-    until_files(&history, "commits", 4 * DAYS as usize + 1).await;
-    node.terminate().await;
-
-    let (node, _) = start(&program(), &data, &["--keep-raw", "2d"]).await;
-    until_files(&history, "replacements", 2 * DAYS as usize + 1).await;
-    node.terminate().await;
-    // A month that the stop has interrupted is merged now.
-    let (node, http) = start(&program(), &data, &["--keep-raw", "2d"]).await;
-    until_files(&history, "months", 1).await;
-    let tables = assert_same_answers(&http, &questions, &expected).await;
-    assert_eq!(Vec::from_iter(tables), ["events"]);
-    node.terminate().await;
 }

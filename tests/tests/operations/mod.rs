@@ -6,5 +6,6 @@ mod forget;
 mod grafana;
 mod log_lines;
 mod metrics;
+mod segments;
 mod spans;
 mod verifying;

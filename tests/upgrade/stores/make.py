@@ -43,15 +43,15 @@ def send(node: SingleNode, day: str, is_late: bool = False) -> None:
         batch: list[dict[str, Any]] = []
         for site, count in ((SHOP, 31), (YORK, 17), (SMALL, 7)):
             for n in range(len(events), len(events) + count):
-                event = {"site": site, "url": f"/page/{n % 4}", "kind": "view" if n % 7 else "share", "late": is_late}
+                event: dict[str, Any] = {"site": site, "url": f"/page/{n % 4}", "kind": "view" if n % 7 else "share"}
                 event["time"] = start + dt.timedelta(seconds=n * 7 % 300)
                 event["visitor"] = f"{n % 9} {is_late} {'' if site == SHOP else start}"
                 event["dimensions"] = {"country": ["de", "us", "日本"][n % 3], **({"plan": "paid"} if n % 5 else {})}
                 event["values"] = {"likes": n % 6, **({"price": 100 + n} if n % 2 else {})}
                 batch.append(event)
-        events.extend(batch)
+        events.extend(event | {"late": is_late} for event in batch)
         sealed = start + (dt.timedelta(days=1) if is_late else dt.timedelta(minutes=5))
-        body = json.dumps([{name: value for name, value in event.items() if name != "late"} for event in batch], default=dt.datetime.isoformat)
+        body = json.dumps(batch, default=dt.datetime.isoformat)
         url = f"http://{node.address}/v1/events?sealedAt={int(sealed.timestamp()) * 1000}"
         with urllib.request.urlopen(urllib.request.Request(url, body.encode(), {"Idempotency-Key": f"post-{len(events)}"})) as reply:
             assert json.load(reply)["accepted"] == len(batch)
@@ -112,7 +112,8 @@ def write_store() -> None:
 
 def question(site: str, first: str, last: str, granularity: str, *fields: str) -> dict[str, Any]:
     zone = ZONES[site]
-    selected = [event for event in events if event["site"] == site and midnight(first, zone) <= event["time"] < midnight(day_after(last), zone)]
+    start, end = midnight(first, zone), midnight(day_after(last), zone)
+    selected = [event for event in events if event["site"] == site and start <= event["time"] < end]
     groups = collections.defaultdict(list)
     for event in selected:
         time = event["time"].astimezone(zone).replace(second=0)
