@@ -32,7 +32,6 @@ use std::str::FromStr;
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::export::day_flushes;
-use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::JobError;
 use tidemark_history::jobs::publish::{
     HistoryAccess, Publisher, RowSource, name_of, replacement_name, row_sources,
@@ -46,7 +45,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Folder of the tables that have files of their own.
 pub const TABLES: &str = "tables";
-/// Folder within the table `raw` for the events of older formats.
+/// Folder within the table `raw` with copies of events that were no tables yet. A stored log may name these files, until they are deleted.
 const CONVERTED: &str = "converted/";
 /// Attempts at a version. Another writer may take its number during each.
 const MAX_ATTEMPTS: u32 = 8;
@@ -201,11 +200,11 @@ fn file_path(unit: &str, at: usize, bytes: &[u8]) -> String {
 
 /// Returns the unit of a file, and its day.
 fn unit_of(table: DeltaTable, path: &str) -> (&str, &str) {
-    let unit = if table == DeltaTable::Raw && !path.starts_with(CONVERTED) {
-        path.trim_end_matches(".parquet")
+    let unit = if table == DeltaTable::Raw {
+        // A copy has the day of its unit, but not its name.
+        path.trim_start_matches(CONVERTED).trim_end_matches(".parquet")
     } else {
-        // A stored log can name a converted file without a folder of its own. That file matches no unit, and is replaced: its size may be wrong in the log.
-        path.trim_start_matches(CONVERTED).rsplit_once('/').map_or("", |(folder, _)| folder)
+        path.rsplit_once('/').map_or("", |(folder, _)| folder)
     };
     (unit, unit.split('/').next().unwrap_or_default())
 }
@@ -226,7 +225,7 @@ impl Tables {
     /// Brings the tables to the current state of history.
     ///
     /// # Errors
-    /// See [`DeltaError`]. A day that cannot be read stays as it was, and its error is returned after the other days and tables are done.
+    /// See [`DeltaError`]. A day whose files await their conversion stays as it was. So does one that cannot be read: its error is returned after the other days and tables are done.
     pub fn update<'a>(
         &'a self,
         files: &'a HistoryAccess,
@@ -311,6 +310,9 @@ impl DeltaUpdate<'_> {
         let mut failed = None;
         for day in history.all_days() {
             let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
+            if day.has_old_files() {
+                continue;
+            }
             let mut missing = units(day, table);
             let is_new_and_cold =
                 obsolete.is_empty() && missing.values().any(|unit| matches!(unit, Unit::ColdEvents(_)));
@@ -351,7 +353,7 @@ impl DeltaUpdate<'_> {
                     self.write(DeltaTable::Receipts, &name, vec![receipts]).await?;
                 }
                 Unit::Events(segment) if table == DeltaTable::Raw => {
-                    let file = self.raw_file(day, &name, &segment).await?;
+                    let file = self.raw_file(day, &name, &segment);
                     self.written.insert(key.clone(), [file].into());
                 }
                 Unit::Events(segment) => {
@@ -371,24 +373,11 @@ impl DeltaUpdate<'_> {
         Ok(entries)
     }
 
-    /// Returns a segment as a file of the table `raw`. Raw segments of older formats are converted.
-    async fn raw_file(
-        &self,
-        day: DayStart,
-        name: &str,
-        segment: &v1::Segment,
-    ) -> Result<(String, DeltaEntry), DeltaError> {
-        let (path, size_bytes, events) = if is_table(segment) {
-            (format!("{name}.parquet"), segment.size_bytes, Some(segment.rows))
-        } else {
-            let bytes = self.files.converted(segment).await?;
-            let path = format!("{CONVERTED}{}", file_path(name, 0, &bytes));
-            put(self.files, &format!("{}/{path}", DeltaTable::Raw.folder()), bytes.clone()).await?;
-            (path, bytes.len() as u64, None)
-        };
-        let mut stats = stats_of(events, Some((day.time().as_unix_ms(), day.end().as_unix_ms())));
+    /// Returns a stored table as a file of the table `raw`.
+    fn raw_file(&self, day: DayStart, name: &str, table: &v1::Segment) -> (String, DeltaEntry) {
+        let mut stats = stats_of(table.rows, Some((day.time().as_unix_ms(), day.end().as_unix_ms())));
         stats["tightBounds"] = false.into();
-        Ok((path, DeltaEntry::new(size_bytes, &stats, self.files.now())))
+        (format!("{name}.parquet"), DeltaEntry::new(table.size_bytes, &stats, self.files.now()))
     }
 
     async fn write(
@@ -414,7 +403,7 @@ impl DeltaUpdate<'_> {
         file: DeltaFile,
     ) -> Result<(String, DeltaEntry), DeltaError> {
         let path = file_path(unit, at, &file.bytes);
-        let stats = stats_of(Some(file.rows), file.times);
+        let stats = stats_of(file.rows, file.times);
         let entry = DeltaEntry::new(file.bytes.len() as u64, &stats, self.files.now());
         put(self.files, &format!("{}/{path}", table.folder()), file.bytes).await?;
         Ok((path, entry))
@@ -442,12 +431,9 @@ fn new_columns(
 }
 
 /// Returns the statistics of a file. `times` are the bounds of its times, in milliseconds since the Unix epoch.
-fn stats_of(rows: Option<u64>, times: Option<(i64, i64)>) -> serde_json::Value {
+fn stats_of(rows: u64, times: Option<(i64, i64)>) -> serde_json::Value {
     let time = |ms: i64| EventTime::from_unix_ms(ms).to_string();
-    let mut stats = serde_json::json!({});
-    if let Some(rows) = rows {
-        stats["numRecords"] = rows.into();
-    }
+    let mut stats = serde_json::json!({ "numRecords": rows });
     if let Some((least, most)) = times {
         stats["minValues"] = serde_json::json!({ "time": time(least) });
         stats["maxValues"] = serde_json::json!({ "time": time(most) });

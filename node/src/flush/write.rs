@@ -12,6 +12,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::commit::listed_sites;
+use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::format::table::TableWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::data::block::{BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_EVENTS};
@@ -75,6 +76,7 @@ impl Flusher {
         .await?;
         self.history.put(&written.table.path, written.bytes).await?;
         let message = v1::Commit {
+            format: STORE_FORMAT,
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count: self.resources.rules.shards.get(),
             writer: self.id.to_string(),

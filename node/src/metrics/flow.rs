@@ -194,6 +194,7 @@ impl FlowMeter {
                 .unwrap_or_default(),
             oldest_unmerged_s: u32::try_from(self.series.merge_due_since_timestamp_seconds.get())
                 .unwrap_or_default(),
+            unconverted_days: u32::try_from(self.series.unconverted_days.get()).unwrap_or_default(),
             verifies: self.verifies.load(Ordering::Relaxed),
             destinations: self.destinations.lock().iter().map(|destination| destination.to_wire()).collect(),
             regions: Vec::new(),

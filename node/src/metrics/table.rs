@@ -114,6 +114,8 @@ tidemark_server::metrics! {
         newest_committed_timestamp_seconds: Gauge,
         /// Days replaced by compaction or retention.
         replaced_days: Counter,
+        /// Days that the converter has yet to bring to the current format of the store.
+        unconverted_days: Gauge,
         /// Size of history, without replaced files and tables for other engines.
         store_bytes: Gauge,
         /// Size of a day, averaged over the whole days of the last week; 0: not known yet.

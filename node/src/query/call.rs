@@ -16,7 +16,6 @@ use crate::shard::ShardReader;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::part::is_part;
 use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::ListStage;
@@ -204,7 +203,7 @@ impl QueryExecutor {
             return false;
         }
         let files = self.select_files(&ctx, &ShardFilter::default()).await;
-        let parts = files.cold.iter().map(|file| &file.segment).filter(|table| is_part(table));
+        let parts = files.cold.iter().map(|file| &file.segment);
         let footers = join_all(parts.map(|part| self.history.reader.cold_footer(part))).await;
         let events = footers.iter().flatten().map(|footer| footer.count_events(ctx.query.site.only()));
         events.fold(0, u64::saturating_add) >= RANKED_FROM_EVENTS

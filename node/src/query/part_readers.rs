@@ -9,7 +9,7 @@ use super::spans::{overlap, span_of_day};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_history::catalog::History;
-use tidemark_history::catalog::part::{SiteHash, is_part};
+use tidemark_history::catalog::part::SiteHash;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::query::scan::ranges_of;
@@ -62,8 +62,7 @@ impl PartReaders {
                     let mut commits =
                         day.commits().filter(|commit| (from..to).contains(&commit.bucket().time()));
                     cold_days.contains(&day.start())
-                        && !day.has_rows()
-                        && day.form().cold_tables().iter().all(is_part)
+                        && day.form().day_rows().is_empty()
                         && !commits.any(|commit| may_have_site(Some(site), commit.message()))
                 })
         });
@@ -73,9 +72,9 @@ impl PartReaders {
     /// Returns the shard for which a whole cold table counts, if there is one.
     pub(super) fn shard(self, table: &v1::Segment, shards: ShardCount) -> Option<ShardId> {
         match self {
-            Self::OnePerPart if is_part(table) => Some(shards.shard_of(table.checksum)),
-            Self::One(shard) if is_part(table) => Some(shard),
-            _ => None,
+            Self::OnePerPart => Some(shards.shard_of(table.checksum)),
+            Self::One(shard) => Some(shard),
+            Self::Owners => None,
         }
     }
 }

@@ -11,7 +11,7 @@ use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
+use tidemark_history::catalog::part::{SiteHash, time_range};
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
@@ -82,35 +82,29 @@ pub(crate) fn whole_days(query: &Query, history: &History) -> BTreeSet<DayStart>
 fn is_read_whole(query: &Query, day: &DayHistory) -> bool {
     match day.form() {
         DayForm::Commits | DayForm::Expired => false,
-        DayForm::Compacted { .. } if reads_parts(query, day) => true,
-        // Memory may still have the tables of a day at the edge of the range, and they let a read skip the other buckets.
-        DayForm::Compacted { .. } => {
-            // Nodes of 0.5.0 choose like this, and all nodes must read the same files.
-            let is_plain =
-                query.all_dimensions().is_empty() && !query.has_ad_hoc_names() && !query.has_minute_steps();
-            let has_day = |(from, to)| from <= day.start().time() && day.start().end() <= to;
-            (ranges_of(query).any(has_day) && is_plain) || day_fit(query, &day.division()) == DayFit::Exact
-        }
+        DayForm::Compacted { .. } => reads_parts(query, day),
         DayForm::Cold { .. } => true,
-        DayForm::Rows { days, .. } => {
-            // Nodes of 0.5.0 read five-minute rows beside late values, and all nodes must choose the same files.
-            let has_late_values = day.open_buckets().next().is_some() && !query.dimensions().is_empty();
-            !days.is_empty() && !has_late_values && day_fit(query, &day.division()) == DayFit::Exact
-        }
-        DayForm::DayRows { .. } => day_fit(query, &day.division()) != DayFit::None,
+        form @ DayForm::Rows { days, .. } => match day_fit(query, &day.division()) {
+            DayFit::Exact => !days.is_empty(),
+            DayFit::OtherZone => form.has_only_day_rows(),
+            DayFit::None => false,
+        },
     }
 }
 
-/// Returns true if the parts of a large day answer for any of its times. Its tables have all sites, and take far longer to decode. All nodes
-/// must choose alike, so this does not depend on what memory has.
+/// Returns true if the parts of a compacted day answer in the place of its tables. All nodes must choose alike, so this does not depend on what
+/// memory has.
 fn reads_parts(query: &Query, day: &DayHistory) -> bool {
-    let cold = day.form().cold_tables();
     let last_merged = day.record().and_then(|record| record.buckets().next_back());
     let needs_raw_events = query.dimension_names().any(|name| name.starts_with(MORE_PREFIX))
         || query.has_minute_steps()
         || query.active_from().is_some_and(|first| Some(first) <= last_merged);
+    // The tables of a large day have all sites, and take far longer to decode. Those of a small one may still be in memory, and at the edge of
+    // the range they let a read skip the other buckets.
+    let cold = day.form().cold_tables();
     let is_large = cold.len() > 1 || cold.iter().any(|part| part.rows >= LARGE_SEGMENT_ROWS);
-    is_large && cold.iter().all(is_part) && !needs_raw_events
+    let is_whole = ranges_of(query).any(|(from, to)| from <= day.start().time() && day.start().end() <= to);
+    !needs_raw_events && (is_large || is_whole)
 }
 
 /// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.
@@ -139,8 +133,7 @@ fn days_beside(query: &Query, history: &History) -> Vec<DayStart> {
 
 /// Returns the dates of a day that has only day rows, if these follow another time zone than the query.
 fn other_days(query: &Query, day: &DayHistory) -> Option<OtherDays> {
-    let DayForm::DayRows { .. } = day.form() else { return None };
-    OtherDays::of(query, day.division())
+    if day.form().has_only_day_rows() { OtherDays::of(query, day.division()) } else { None }
 }
 
 fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterator<Item = &Arc<DayHistory>> {
@@ -245,7 +238,7 @@ impl SelectedSegments {
         }
     }
 
-    /// Notes the days of earlier releases whose segments have sums in place of events.
+    /// Notes the days whose segments have sums in place of events.
     fn note_days_of_sums(&mut self) {
         let days = self.segments.iter().filter(|file| !is_table(&file.segment)).map(|file| file.day);
         if let Some((first, last)) = days.clone().min().zip(days.max()) {
@@ -280,19 +273,19 @@ impl SelectedSegments {
         let mut replaced = needed.iter().filter(|&&bucket| day.bucket(bucket).replaced_by.is_some());
         let segments = match day.form() {
             DayForm::Commits | DayForm::Cold { .. } | DayForm::Expired => return,
-            DayForm::Rows { days, .. } | DayForm::DayRows { days } if as_day => days,
-            DayForm::Compacted { tables: segments, .. } | DayForm::Rows { five_minutes: segments, .. } => {
-                if replaced.all(|&bucket| is_in_memory(bucket, None, filter)) {
-                    return;
-                }
-                segments
-            }
-            DayForm::DayRows { .. } => {
+            DayForm::Rows { days, .. } if as_day => days,
+            form if form.has_only_day_rows() => {
                 if replaced.next().is_some() {
                     let (cause, remedy) = remedy(query, start);
                     self.gaps.note(cause, format!("{start} is kept in days only: {remedy}"));
                 }
                 return;
+            }
+            DayForm::Compacted { tables: segments, .. } | DayForm::Rows { five_minutes: segments, .. } => {
+                if replaced.all(|&bucket| is_in_memory(bucket, None, filter)) {
+                    return;
+                }
+                segments
             }
         };
         let other_days = other_days(query, day).map(Arc::new);

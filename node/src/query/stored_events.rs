@@ -21,7 +21,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::export::Destination;
 use tidemark_history::format::table::RawSearch;
-use tidemark_history::reader::raw::search_raw;
 use tidemark_journal::{Entry, ReadError};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardId;
@@ -223,7 +222,7 @@ impl EventFinder {
                 wanted_shards: &job.wanted_shards,
                 allowance: &job.work.allowance,
             };
-            let searched = search_raw(&segment.segment, &bytes, search, &mut events.newest);
+            let searched = search.run(&segment.segment, &bytes, &mut events.newest);
             events.gap = searched.err().map(|error| error.to_string());
             for event in events.newest.events_mut() {
                 event.committed_at_ms = segment.committed_at_ms;

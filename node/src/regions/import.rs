@@ -139,6 +139,7 @@ impl Exchange {
         let segment = encoded.to_segment(&ObjectPath::Raw(name).to_string());
         history.put(&segment.path, encoded.bytes).await?;
         let commit = v1::Commit {
+            format: STORE_FORMAT,
             bucket_start_s: bucket.as_unix_seconds(),
             shard_count,
             writer,

@@ -41,7 +41,7 @@ impl RetainOptions {
 
 pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let mut maintenance = options.tool.open().await?;
-    // Nodes of version 0.3.0 record no rules, and may keep more than the defaults.
+    // Without recorded rules, the nodes may keep more than the defaults.
     let stored = maintenance.recorded.as_ref().map_or(Retention::FOREVER, |recorded| recorded.retention);
     let retention = options.retention(stored);
     maintenance.rules.retention = retention;
@@ -64,6 +64,7 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
             "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
         ),
     }
+    maintenance.note_unconverted("they keep their raw events until then");
     let context = maintenance.job_context("retain")?;
     let garbage = if options.delete {
         jobs::expire(&context, &retention).await?;

@@ -25,6 +25,7 @@ pub(crate) struct TablesOptions {
 
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
+    maintenance.note_unconverted("the tables may lack their changes until then");
     let context = maintenance.job_context("tables")?;
     let tables = Tables(options.tables.iter().copied().collect());
     let reports = tables.update(&HistoryAccess::new(context, maintenance.rules.schema)).await?;

@@ -55,7 +55,7 @@ pub(crate) async fn run(options: &VerifyOptions) -> anyhow::Result<()> {
     if !report.is_equal() {
         anyhow::bail!("{} differences", report.different);
     }
-    if report.buckets + report.cold_events == 0 {
+    if report.buckets + report.cold_events + report.checksummed_days == 0 {
         anyhow::bail!(
             "nothing was compared: the range has no committed bucket with raw events. \
              A bucket is committed half a minute after its end"
@@ -117,15 +117,15 @@ fn to_text(report: &VerifyReport, max_width: Option<usize>) -> String {
         text +=
             &format!("{} buckets could not be verified: their raw events are expired\n", report.without_raw);
     }
-    if report.without_visitors > 0 {
+    if report.checksummed_days > 0 {
         text += &format!(
-            "{} buckets were verified only in their blocks: events of visitors were deleted\n",
-            report.without_visitors
+            "{} days were verified only by the checksums of their files: they have only rows, or are not converted yet\n",
+            report.checksummed_days
         );
     }
     if report.without_rows > 0 {
         text += &format!(
-            "{} buckets were verified only in daily rows: their five-minute rows are expired\n",
+            "{} buckets were verified only in their cold tables: the other raw events of their days are expired\n",
             report.without_rows
         );
     }
@@ -135,6 +135,7 @@ fn to_text(report: &VerifyReport, max_width: Option<usize>) -> String {
 fn verdict(report: &VerifyReport) -> &'static str {
     match (report.is_equal(), report.buckets + report.cold_events) {
         (false, _) => "DIFFERENT",
+        (true, 0) if report.checksummed_days > 0 => "INTACT",
         (true, 0) => "NOTHING COMPARED",
         (true, _) => "EQUAL",
     }
@@ -174,7 +175,7 @@ fn to_json(report: &VerifyReport) -> String {
         "coldEvents": report.cold_events,
         "withoutRaw": report.without_raw,
         "withoutRows": report.without_rows,
-        "withoutVisitors": report.without_visitors,
+        "checksummedDays": report.checksummed_days,
         "different": report.different,
         "differentDays": report.different_days.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "differences": differences,

@@ -25,6 +25,8 @@ pub(super) struct Report {
     pub(super) missing: Vec<String>,
     pub(super) events_per_second: Option<f64>,
     pub(super) store: Option<StoreReport>,
+    /// Days that do not have the current format of the store yet.
+    pub(super) unconverted_days: u32,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -100,7 +102,9 @@ impl Report {
         // A node that has not read the store reports an empty one.
         let stores =
             members.iter().filter_map(|member| store_of(member, process_of(member, processes)?, now_s));
+        let flows = members.iter().filter_map(|member| member.status.as_ref()?.flow.as_ref());
         Self {
+            unconverted_days: flows.map(|flow| flow.unconverted_days).max().unwrap_or(0),
             summary: summary(observed),
             healthy: !findings.iter().any(is_problem),
             findings: findings.iter().map(finding).collect(),

@@ -50,6 +50,7 @@ fn report(members: &[v1::Member], processes: &[ProcessMetrics]) -> Report {
         members: members.iter().map(|member| member_of(member, members, processes, NOW_S)).collect(),
         missing: Vec::new(),
         events_per_second: Some(12.0),
+        unconverted_days: 0,
         store: store_of(&members[0], &processes[0], NOW_S),
     }
 }
@@ -121,6 +122,14 @@ Growth  30.0 MiB a day for 1,000,000 events; levels off at 9.0 GiB as old days e
     let disk =
         serde_json::json!({ "freeBytes": 2 * GIB, "forecast": "fills", "fullInSeconds": 200 * 86_400 });
     assert_eq!(json["store"]["disk"], disk);
+}
+
+#[test]
+fn a_conversion_shows_until_its_last_day() {
+    let mut report = report(&[node("a", 0)], &[process(&["a"], 600, &[])]);
+    assert!(!draw(&report, None).contains("converting"));
+    report.unconverted_days = 3;
+    assert!(draw(&report, None).contains("converting the store to the current format. Days left: 3\n"));
 }
 
 #[test]

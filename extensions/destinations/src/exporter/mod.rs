@@ -18,6 +18,7 @@ use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::day::DayStart;
 use tidemark_history::export::{Exporter, ExporterParts, Step, StoredFlush, exported, mark, stored_flushes};
+use tidemark_history::format::table::is_table;
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::store::StoreError;
 use tidemark_history::store::paths::BucketSegment;
@@ -147,7 +148,8 @@ impl SegmentExporter {
         if self.is_closed {
             return Step::Idle;
         }
-        let next = self.backlog.iter().find(|raw| !self.damaged.contains(&raw.name)).cloned();
+        // Any other segment waits for the converter.
+        let next = self.backlog.iter().find(|raw| is_table(&raw.segment) && !self.damaged.contains(&raw.name)).cloned();
         let Some(raw) = next else {
             self.archive = ArchiveReader::default();
             let some_damaged = !std::mem::take(&mut self.damaged).is_empty();

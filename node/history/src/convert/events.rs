@@ -65,7 +65,8 @@ pub(super) async fn recount(context: &JobContext, old: &DayRecord, schema: &Arc<
     Ok(Recounted { record, tables: written.tables, is_whole })
 }
 
-/// Returns the day with a table in the place of each commit's rows and raw segment. Only the next replacement names these tables.
+/// Returns the day with a table in the place of each commit's raw segment, and of its rows if both have the same receipts. Only the next
+/// replacement names these tables.
 pub(super) async fn with_table_commits(context: &JobContext, day: &DayHistory) -> Result<DayHistory, JobError> {
     let mut moved: BTreeMap<&str, v1::Segment> = BTreeMap::new();
     for commit in day.commits() {
@@ -73,10 +74,9 @@ pub(super) async fn with_table_commits(context: &JobContext, day: &DayHistory) -
         let schema = Arc::clone(context.segments().footer(rows).await?.schema());
         let receipts = receipts(context, std::slice::from_ref(rows)).await?;
         let Written { tables, flushes, .. } = write_tables(context, day.start(), vec![raw.clone()], &schema, &receipts).await?;
-        if let Some(site) = find_difference(context, &receipts, &tables).await? {
-            return Err(JobError::Miscounted { day: day.start(), site });
+        if find_difference(context, &receipts, &tables).await?.is_none() {
+            moved.extend([&*rows.path].into_iter().zip(tables));
         }
-        moved.extend([&*rows.path].into_iter().zip(tables));
         moved.extend([&*raw.path].into_iter().zip(flushes.into_values()));
     }
     let replace = |old: &v1::Segment| Some(moved.get(&*old.path).unwrap_or(old).clone());

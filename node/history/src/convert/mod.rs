@@ -41,7 +41,9 @@ use crate::jobs::files::inputs::by_schema;
 use crate::jobs::files::row_files::{DaySegments, make_rows};
 use crate::jobs::merge::{Schedule, compacted};
 use crate::jobs::rebuild::with_earlier_rebuilds;
-use crate::jobs::steps::day::check_damage_except;
+use crate::jobs::frozen::compacted_rows;
+use crate::jobs::steps::day::{check_damage_except, with_coverage};
+use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
 use crate::jobs::steps::replace::{ReplaceAttempt, is_outdated, replace};
 use crate::jobs::steps::tables::with_tables;
 use crate::jobs::verify::compare_parts;
@@ -131,7 +133,7 @@ async fn checked_record(context: &JobContext, day: &DayHistory, schema: &Schema)
             record.format = STORE_FORMAT;
             record
         }
-        None => compacted(context, &with_table_commits(context, day).await?).await?,
+        None => from_commits(context, day).await?,
     };
     if matches!(record.form, DayForm::Compacted { .. }) && record.form != *day.form() {
         let report = compare_parts(context.segments(), &record, None).await?;
@@ -144,6 +146,19 @@ async fn checked_record(context: &JobContext, day: &DayHistory, schema: &Schema)
         markers::adapt(context, day, &record).await?;
     }
     Ok(record)
+}
+
+/// Merges commits of rows as tables. If a raw segment lacks events of its rows, the day is frozen instead.
+async fn from_commits(context: &JobContext, day: &DayHistory) -> Result<DayRecord, JobError> {
+    let day = with_table_commits(context, day).await?;
+    if day.commits().filter_map(|commit| commit.queried()).all(is_table) {
+        return compacted(context, &day).await;
+    }
+    if !matches!(day.form(), DayForm::Commits | DayForm::Rows { .. }) {
+        return Err(JobError::Miscounted { day: day.start(), site: "*".to_owned() });
+    }
+    let day = without_repeated_blocks(context, &day).await?;
+    with_coverage(context, &day, compacted_rows(context, &day).await?).await
 }
 
 /// Returns a record with current files in place of the old ones.

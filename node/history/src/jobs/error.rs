@@ -10,7 +10,6 @@ use crate::jobs::files::ObjectError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
 use tidemark_model::data::block::BlockError;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Failed job. Each of its replacements has taken effect completely or not at all.
@@ -50,14 +49,6 @@ pub enum JobError {
         /// Fault of the block.
         source: BlockError,
     },
-    /// Some raw events of the bucket are missing. Restore them.
-    #[error("the raw events of bucket {} lack blocks of shard {shard} that its commits cover", bucket.time())]
-    RawIncomplete {
-        /// The bucket.
-        bucket: BucketStart,
-        /// First shard with missing blocks.
-        shard: ShardId,
-    },
     /// Other writers replaced the day during every attempt. Try again later.
     #[error("other writers replaced the same days at every attempt: try again later")]
     Busy,
@@ -88,7 +79,6 @@ impl JobError {
             Self::Coverage(error) => error.is_damage(),
             Self::Damaged { .. }
             | Self::Block { .. }
-            | Self::RawIncomplete { .. }
             | Self::Miscounted { .. } => true,
             _ => false,
         }

@@ -119,7 +119,7 @@ pub async fn shared_segment(
             unbound_cold(context, segment, bindings).await?
         }
         Some(ObjectPath::DayFiveMinutes(_) | ObjectPath::DayRows(_)) => {
-            Some(copy_sites(context, segment, |site| !bindings.is_bound(site)).await?).filter(|copy| copy.rows > 0)
+            Some(copy_sites(context, segment, |site| !bindings.is_bound(site)).await?)
         }
         Some(_) => return unshared("it may have single events of bound sites"),
     };

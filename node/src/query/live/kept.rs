@@ -277,5 +277,5 @@ impl KeptQuery {
 fn has_rows_near(history: &History, span: &Span) -> bool {
     let near = with_days_beside(span);
     let mut days = history.all_days().filter(|day| overlap(&span_of_day(day.start()), &near));
-    days.any(|day| matches!(day.form(), DayForm::Rows { .. } | DayForm::DayRows { .. }))
+    days.any(|day| matches!(day.form(), DayForm::Rows { .. }))
 }

@@ -8,7 +8,7 @@ use tidemark_history::reader::Reader;
 use tidemark_model::data::schema::{DEPTH_MARKS, LATEST_DIMENSIONS, Schema};
 use tidemark_proto::v1::Cause;
 
-/// Dimensions of a query that came after 0.5.0, and the days whose files lack them.
+/// The [latest dimensions](LATEST_DIMENSIONS) in a query, and the days whose files lack them.
 pub(crate) struct UnrecordedDays<'a> {
     defaults: Vec<&'a str>,
     own: Vec<&'a str>,
@@ -37,7 +37,7 @@ impl<'a> UnrecordedDays<'a> {
         if self.defaults.is_empty() {
             return;
         }
-        // The first file of a day is its oldest, so it tells if the upgrade came before that day's events.
+        // The first file of a day is its oldest, so it lacks whatever a later one lacks.
         let oldest = Vec::from_iter(files.segments.chunk_by(|a, b| a.day == b.day).map(|day| &day[0]));
         let schemas = join_all(oldest.iter().map(|file| reader.schema(&file.segment))).await;
         for (file, schema) in oldest.into_iter().zip(schemas) {

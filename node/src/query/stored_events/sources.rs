@@ -1,4 +1,4 @@
-//! Journal blocks and raw segments that a search has to read.
+//! Journal blocks and tables that a search has to read.
 //!
 //! Owns: choosing them by time and site, and the gaps of the archive.
 //! Does not own: reading them (`stored_events`).
@@ -22,11 +22,10 @@ use tidemark_proto::v1::{self, Cause};
 pub(super) enum EventSource {
     /// Some blocks of the journal, in append order within a shard.
     Journal { bucket: BucketStart, entries: Vec<Entry> },
-    /// Raw segment.
     Segment(CommittedSegment),
 }
 
-/// Table or raw segment, with facts of its commits.
+/// Table, with facts of its commits.
 pub(super) struct CommittedSegment {
     pub(super) segment: v1::Segment,
     /// Its flushes in the range of the search, each with the number of its commit.

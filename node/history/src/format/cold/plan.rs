@@ -92,16 +92,9 @@ impl NamedField {
 
     /// Returns true if a row can have several keys that are forms of one value.
     pub(super) fn joins_forms(&self) -> bool {
-        !self.is_grouped && (self.predicates.iter().any(Predicate::joins_forms) || self.lists_spellings())
+        !self.is_grouped && self.predicates.iter().any(Predicate::joins_forms)
     }
 
-    /// Returns true if a filter lists one value of a dimension in upper and lower case, as coordinators of 0.5.0 do. Most days have only one of them.
-    fn lists_spellings(&self) -> bool {
-        let [only] = &self.predicates[..] else { return false };
-        let Predicate::In(values) = only.on_item() else { return false };
-        let mut neighbours = values.iter().zip(values.iter().skip(1));
-        self.field >= DIMENSIONS && values.len() > 1 && neighbours.all(|(a, b)| a.eq_ignore_ascii_case(b))
-    }
 }
 
 /// Request, resolved against the schema of a table.
@@ -451,7 +444,7 @@ impl ColdPlan {
         let joins_keys =
             (named.name.list().is_some() || named.joins_forms()) && !has_disjoint_keys || moves.is_some();
         let numbers_add_up = !(joins_keys && slice.events.is_some())
-            && (named.is_grouped || has_one_key || named.lists_spellings())
+            && (named.is_grouped || has_one_key)
             && matches!(slice.head.visitors, Visitors::Numbers(_));
         match aggregate {
             Aggregate::Count | Aggregate::Sum(_) => true,

@@ -11,7 +11,7 @@ use crate::jobs::files::cold_output::Division;
 use crate::jobs::rebuild::with_earlier_rebuilds;
 use crate::jobs::steps::cold_day::make_cold_day;
 use crate::jobs::steps::day::{
-    check_damage_except, check_files, collect_sites, covered_blocks, open_queried, put_coverage,
+    check_damage_except, check_files, collect_sites, open_queried, with_coverage,
 };
 use crate::jobs::steps::replace::{
     MAX_ATTEMPTS, ReplaceAttempt, check_new_segments, is_outdated, replace, replace_checked,
@@ -149,15 +149,6 @@ async fn with_late_parts(
     record.add_sites(collect_sites(&commits, |_| true));
     let late = make_cold_day(context, day.start(), &commits, Division::ForMerge).await?;
     record.form = DayForm::Cold { cold: [cold, &late].concat() };
-    Ok(record)
-}
-
-async fn with_coverage(
-    context: &JobContext,
-    day: &DayHistory,
-    mut record: DayRecord,
-) -> Result<DayRecord, JobError> {
-    record.coverage = Some(put_coverage(context, day.start(), &covered_blocks(context, day).await?).await?);
     Ok(record)
 }
 

@@ -19,7 +19,7 @@ pub(crate) use parts::with_earlier_rebuilds;
 
 use super::files::row_files::first_bucket;
 use super::merge::repair;
-use super::steps::day::{check_damage, check_files, covered_blocks, put_coverage};
+use super::steps::day::{check_damage, check_files, with_coverage};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::{JobContext, JobError};
 use crate::catalog::part::have_many_sites;
@@ -240,12 +240,10 @@ async fn rebuilt_day(
         return with_rebuilt_parts(context, day, request).await;
     }
     let day = &without_repeated_blocks(context, day).await?;
-    let coverage = covered_blocks(context, day).await?;
-    let mut record = if request.repairs(day.start()) {
+    let record = if request.repairs(day.start()) {
         rebuilt_from_raw(context, day.next_record(), &request.schema).await?
     } else {
         rebuilt_in_part(context, day, request).await?
     };
-    record.coverage = Some(put_coverage(context, day.start(), &coverage).await?);
-    Ok(record)
+    with_coverage(context, day, record).await
 }

@@ -4,7 +4,7 @@
 //! Does not own: the record (`catalog`), making segments (`tables`, `cold_day`).
 
 use crate::catalog::replacement::DayCoverage;
-use crate::catalog::{DayHistory, History, HistoryFault};
+use crate::catalog::{DayHistory, DayRecord, History, HistoryFault};
 use crate::day::DayStart;
 use crate::jobs::files::inputs::{InputGroup, SegmentInput, by_schema};
 use crate::jobs::{JobContext, JobError};
@@ -61,6 +61,16 @@ pub(crate) async fn covered_blocks(
         }
     }
     Ok(coverage)
+}
+
+/// Returns a record with the coverage of all commits of `day`.
+pub(crate) async fn with_coverage(
+    context: &JobContext,
+    day: &DayHistory,
+    mut record: DayRecord,
+) -> Result<DayRecord, JobError> {
+    record.coverage = Some(put_coverage(context, day.start(), &covered_blocks(context, day).await?).await?);
+    Ok(record)
 }
 
 pub(crate) async fn put_coverage(
