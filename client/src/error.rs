@@ -126,12 +126,6 @@ pub enum SendError {
         /// Reason.
         error: BatchError,
     },
-    /// Send the same events again later. If the error persists, check the disk of the spool.
-    #[error("no sequence numbers are left, and reserving more failed: check the disk of the spool")]
-    Numbers {
-        /// Events of the batch.
-        events: Vec<v1::Event>,
-    },
     /// The runtime of the producer has ended. Create another producer.
     #[error("the producer has ended")]
     Ended {
@@ -147,9 +141,7 @@ impl From<SendError> for ClientError {
             SendError::Full { blocks, waited, .. } => {
                 Self::Unacknowledged { blocks, waited, last: "the producer is full".to_owned() }
             }
-            SendError::Numbers { .. } | SendError::Ended { .. } => {
-                Self::Other { code: Code::Aborted, message: error.to_string() }
-            }
+            SendError::Ended { .. } => Self::Other { code: Code::Aborted, message: error.to_string() },
         }
     }
 }
@@ -158,19 +150,13 @@ impl SendError {
     /// Returns the events of the batch.
     pub fn into_events(self) -> Vec<v1::Event> {
         match self {
-            Self::Full { events, .. }
-            | Self::Batch { events, .. }
-            | Self::Numbers { events }
-            | Self::Ended { events } => events,
+            Self::Full { events, .. } | Self::Batch { events, .. } | Self::Ended { events } => events,
         }
     }
 
     pub(crate) fn events_mut(&mut self) -> &mut Vec<v1::Event> {
         match self {
-            Self::Full { events, .. }
-            | Self::Batch { events, .. }
-            | Self::Numbers { events }
-            | Self::Ended { events } => events,
+            Self::Full { events, .. } | Self::Batch { events, .. } | Self::Ended { events } => events,
         }
     }
 }

@@ -7,10 +7,7 @@ use super::support;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{
-    Cluster, FIRST_RELEASE, NOW, NodeBehavior, SHARDS, WAIT_TIMEOUT, event, events, events_of, placement,
-    until,
-};
+use support::{Cluster, NOW, NodeBehavior, SHARDS, WAIT_TIMEOUT, event, events, events_of, placement, until};
 use tidemark_client::{
     BatchConfig, Batcher, ClientError, DeliveryError, Producer, ProducerConfig, SendError, Totals,
 };
@@ -46,21 +43,6 @@ async fn blocks_go_directly_to_the_owners_of_their_shards() {
     }
     let totals = producer.finish().await.unwrap();
     assert_eq!((totals.accepted, totals.retries, cluster.events()), (100, 0, 100));
-}
-
-#[tokio::test(start_paused = true)]
-async fn nodes_of_the_first_release_accept_the_same_blocks() {
-    let addresses = [&format!("{FIRST_RELEASE}:1"), "b:1"];
-    let cluster = Cluster::of(&addresses);
-    let mut producer = connect(&cluster, ProducerConfig::new(format!("http://{FIRST_RELEASE}:1"))).await;
-    for _ in 0..2 {
-        let outcome = producer.try_send(events(100), NOW).unwrap().await;
-        assert_eq!((outcome.accepted, outcome.is_delivered()), (100, true));
-    }
-    let received = cluster.received();
-    assert_eq!(received.len(), 2 * SHARDS as usize);
-    assert!(received.iter().all(|block| block.node == addresses[block.shard as usize % 2]));
-    assert_eq!(producer.finish().await.unwrap().retries, 0);
 }
 
 #[tokio::test(start_paused = true)]

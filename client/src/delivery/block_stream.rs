@@ -5,17 +5,15 @@
 
 use crate::error::root_cause;
 use crate::producer::seal::BLOCK_OVERHEAD_BYTES;
-use futures::future::ready;
-use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, StreamExt as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_proto::{MAX_BATCH_BYTES, v1};
 use tidemark_server::net::link::{AddressError, Link};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
 
 /// Number of a stream. Distinguishes successive streams to one node.
 pub(crate) type StreamId = u64;
@@ -91,46 +89,19 @@ async fn run(
     timeout: Duration,
     events: &EventSender,
 ) -> String {
-    let mut acks = match open_call(IngestClient::new(link), outgoing, timeout).await {
-        Ok(acks) => acks,
-        Err(reason) => return reason,
+    let mut client = IngestClient::new(link);
+    let batches = ReceiverStream::new(outgoing).flat_map(|blocks| stream::iter(split_by_size(blocks)));
+    let mut acks = match tokio::time::timeout(timeout, client.send_block_batches(batches)).await {
+        Ok(Ok(acks)) => acks.into_inner(),
+        Ok(Err(status)) => return root_cause(&status),
+        Err(_) => return "the node did not answer in time".to_owned(),
     };
     loop {
         match acks.next().await {
-            Some(Ok(acks)) => events.send(StreamEventKind::Acks(acks)).await,
+            Some(Ok(acks)) => events.send(StreamEventKind::Acks(acks.acks)).await,
             None => return "the node closed the stream".to_owned(),
             Some(Err(status)) => return root_cause(&status),
         }
-    }
-}
-
-/// Begins to send, with many blocks in a message if the node accepts that. Returns the acknowledgements, or the reason for which the call
-/// failed.
-async fn open_call(
-    mut client: IngestClient<Link>,
-    outgoing: mpsc::Receiver<Vec<v1::Block>>,
-    timeout: Duration,
-) -> Result<BoxStream<'static, Result<Vec<v1::BlockAck>, Status>>, String> {
-    let no_reply = |_| "the node did not answer in time".to_owned();
-    // A call that is refused loses its messages. So the first one is sent after the node has accepted the call.
-    let (accepted, groups) = oneshot::channel::<ReceiverStream<Vec<v1::Block>>>();
-    let groups = stream::once(groups).filter_map(|groups| ready(groups.ok())).flatten();
-    let batches = groups.flat_map(|blocks| stream::iter(split_by_size(blocks)));
-    let call = tokio::time::timeout(timeout, client.send_block_batches(batches)).await.map_err(no_reply)?;
-    let outgoing = ReceiverStream::new(outgoing);
-    match call {
-        Ok(acks) => {
-            // Fails if the stream has closed already, which its end reports.
-            _ = accepted.send(outgoing);
-            Ok(acks.into_inner().map_ok(|acks| acks.acks).boxed())
-        }
-        Err(status) if status.code() == Code::Unimplemented => {
-            let call = client.send_blocks(outgoing.flat_map(stream::iter));
-            let acks = tokio::time::timeout(timeout, call).await.map_err(no_reply)?;
-            let acks = acks.map_err(|status| root_cause(&status))?;
-            Ok(acks.into_inner().map_ok(|ack| vec![ack]).boxed())
-        }
-        Err(status) => Err(root_cause(&status)),
     }
 }
 

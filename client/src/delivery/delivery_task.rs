@@ -36,8 +36,6 @@ pub(crate) enum Command {
     Deliver { batch: u64, blocks: Vec<v1::Block>, outcome: BatchOutcome, ticket: TicketSender },
     /// Delivers blocks that another region has acknowledged. The caller has reserved room for them.
     Copy { batch: u64, blocks: Vec<v1::Block> },
-    /// Reserves further sequence numbers, from `next` on.
-    ReserveNumbers { next: u64 },
     /// Sets the time in which an acknowledgement spares a block its write to disk.
     SetSpoolGrace(Duration),
     /// Stops at `deadline`, or once all blocks are delivered, and then replies to `done`.
@@ -47,8 +45,6 @@ pub(crate) enum Command {
 /// Signals between a producer and its delivery task.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ProducerSignals {
-    /// The producer may use sequence numbers below this one.
-    pub(crate) reserved: Arc<AtomicU64>,
     /// Notified when a caller waits for room.
     pub(crate) room_wanted: Arc<Notify>,
     /// Error of the spool while blocks can neither be written there nor delivered.
@@ -134,7 +130,6 @@ impl DeliveryTask {
             Instant::now(),
         );
         let signals = ProducerSignals::default();
-        signals.reserved.store(spool.as_ref().map_or(u64::MAX, |opened| opened.reserved), Ordering::Release);
         let mut recovery = SpoolRecovery::default();
         let spool = spool.map(|opened| {
             for (key, events) in opened.blocks {
@@ -213,7 +208,7 @@ impl DeliveryTask {
                 Ok(()) = self.parts.routes.changed() => self.scheduler.set_routes(self.parts.current_routes()),
                 () = self.signals.room_wanted.notified() => self.scheduler.request_room(),
                 command = commands.recv() => match command {
-                    Some(command) => self.handle_command(command).await,
+                    Some(command) => self.handle_command(command),
                     // The producer was dropped. Its tickets notice that their senders are gone.
                     None => return,
                 },
@@ -222,7 +217,7 @@ impl DeliveryTask {
         }
     }
 
-    async fn handle_command(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         match command {
             Command::Deliver { batch, blocks, outcome, ticket } => {
                 let percent = self.spool.as_ref().map_or(0, Spool::percent_of_limit);
@@ -231,13 +226,6 @@ impl DeliveryTask {
                 self.add(batch, blocks);
             }
             Command::Copy { batch, blocks } => self.add(batch, blocks),
-            Command::ReserveNumbers { next } => {
-                let Some(spool) = self.spool.clone() else { return };
-                // If the disk fails, the producer asks again with a later batch.
-                if let Ok(reserved) = work::run(move || spool.reserve(next)).await {
-                    self.signals.reserved.store(reserved, Ordering::Release);
-                }
-            }
             Command::SetSpoolGrace(grace) => self.scheduler.spool_grace = grace,
             Command::Close { deadline, done } => self.closing = Some((deadline, done)),
         }

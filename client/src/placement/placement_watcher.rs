@@ -19,9 +19,6 @@ use tidemark_server::net::link::LinkPool;
 use tokio::sync::watch;
 use tonic::{Code, Streaming};
 
-/// Poll interval for nodes that cannot stream changes of the placement.
-const POLL_INTERVAL: Duration = Duration::from_secs(5);
-
 #[derive(Clone, Debug)]
 pub(crate) struct PlacementWatcher {
     pub(crate) links: Arc<LinkPool>,
@@ -33,8 +30,7 @@ pub(crate) struct PlacementWatcher {
     pub(crate) seed: u64,
 }
 
-/// Stream of changes. `None` if the node does not support it and must be polled.
-type PlacementStream = Option<Streaming<v1::PlacementReply>>;
+type PlacementStream = Streaming<v1::PlacementReply>;
 
 impl PlacementWatcher {
     /// Returns the routes from the first configured node that answers.
@@ -104,22 +100,8 @@ impl PlacementWatcher {
                 }
                 new
             });
-            newest = match &mut changes {
-                Some(stream) => match stream.message().await {
-                    Ok(Some(reply)) => reply,
-                    Ok(None) | Err(_) => return true,
-                },
-                None => {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                    match self.fetch(address).await {
-                        Ok((reply, again)) => {
-                            changes = again;
-                            reply
-                        }
-                        Err(_) => return true,
-                    }
-                }
-            };
+            let Ok(Some(reply)) = changes.message().await else { return true };
+            newest = reply;
         }
     }
 
@@ -134,19 +116,12 @@ impl PlacementWatcher {
     ) -> Result<(v1::PlacementReply, PlacementStream), String> {
         let link = self.links.to(address).map_err(|error| error.to_string())?;
         let mut client = AdminClient::new(link);
-        let stream = match client.watch_placement(v1::PlacementRequest {}).await {
-            Ok(stream) => Some(stream.into_inner()),
-            Err(status) if status.code() == Code::Unimplemented => None,
-            Err(status) => return Err(root_cause(&status)),
-        };
-        if let Some(mut stream) = stream {
-            return match stream.message().await {
-                Ok(Some(reply)) => Ok((reply, Some(stream))),
-                Ok(None) => Err("the node ended the stream".to_owned()),
-                Err(status) => Err(root_cause(&status)),
-            };
+        let call = client.watch_placement(v1::PlacementRequest {}).await;
+        let mut stream = call.map_err(|status| root_cause(&status))?.into_inner();
+        match stream.message().await {
+            Ok(Some(reply)) => Ok((reply, stream)),
+            Ok(None) => Err("the node ended the stream".to_owned()),
+            Err(status) => Err(root_cause(&status)),
         }
-        let reply = client.placement(v1::PlacementRequest {}).await.map_err(|status| root_cause(&status))?;
-        Ok((reply.into_inner(), None))
     }
 }

@@ -187,16 +187,11 @@ mod tests {
     #[test]
     fn the_schema_is_known_if_a_node_told_it() {
         let schema = Schema::default();
-        let reply = v1::PlacementReply {
-            shard_count: 8,
-            dimensions: schema.dimensions().to_vec(),
-            measures: schema.measures().iter().map(ToString::to_string).collect(),
-            ..Default::default()
-        };
+        let empty = v1::PlacementReply { shard_count: 8, ..Default::default() };
+        let reply = schema.add_to_placement(empty.clone());
         let schema_in = |reply: &v1::PlacementReply| Routes::of(reply, &[], None).unwrap().schema().cloned();
         assert_eq!(schema_in(&reply), Some(Arc::new(schema)));
-        let earlier = v1::PlacementReply { shard_count: 8, ..Default::default() };
-        assert_eq!(schema_in(&earlier), None);
+        assert_eq!(schema_in(&empty), None);
         let later = v1::PlacementReply { measures: vec!["x=median(y)".to_owned()], ..reply };
         assert_eq!(schema_in(&later), None, "a function of a later version");
     }

@@ -86,7 +86,6 @@ impl Batcher {
                 Err(SendError::Full { blocks, waited, .. }) => {
                     return Err(SendError::Full { events: vec![event], blocks, waited });
                 }
-                Err(SendError::Numbers { .. }) => return Err(SendError::Numbers { events: vec![event] }),
                 Err(SendError::Ended { .. }) => return Err(SendError::Ended { events: vec![event] }),
                 Err(SendError::Batch { error, .. }) => {
                     return Err(SendError::Batch { events: vec![event], error });

@@ -21,7 +21,6 @@ use crate::delivery::delivery_task::{Command, DeliveryHandle, DeliveryParts, Del
 use crate::delivery::delivery_tracker::{DeliveryNotice, ProducerLoad};
 use crate::error::{ClientError, SendError};
 use crate::placement::region_routes::RegionRoutes;
-use crate::spool::sequence_file::RESERVED_NUMBERS;
 use crate::spool::{Spool, SpoolRecovery};
 use futures::future::BoxFuture;
 use hdrhistogram::Histogram;
@@ -48,11 +47,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use totals::Totals;
 
-/// Further sequence numbers are reserved when fewer than this are left.
-const RESERVE_BELOW: u64 = RESERVED_NUMBERS / 2;
-/// Until they are reserved, the request is repeated after this many numbers.
-const REPEAT_RESERVATION_AFTER: u64 = 1_000;
-
 /// Producer of blocks. It runs tasks on the runtime in which it was created, and they end with that runtime.
 ///
 /// [`close`](Self::close) or [`finish`](Self::finish) the producer. Dropping it loses all blocks that are only in memory.
@@ -64,8 +58,6 @@ pub struct Producer {
     numbers: SequenceNumbers,
     sends_orders: bool,
     next_batch: u64,
-    /// Sequence number from which on the next reservation is requested.
-    reserve_at: u64,
     commands: mpsc::UnboundedSender<Command>,
     notices: mpsc::UnboundedReceiver<DeliveryNotice>,
     load: Arc<watch::Sender<ProducerLoad>>,
@@ -145,7 +137,6 @@ impl Producer {
                 numbers: SequenceNumbers::from(next_seq, shards),
                 sends_orders: false,
                 next_batch: recovery.blocks,
-                reserve_at: 0,
                 commands,
                 notices,
                 load,
@@ -250,24 +241,6 @@ impl Producer {
         // Lets the delivery task run if the caller sends without a pause on a single-threaded runtime.
         tokio::task::yield_now().await;
         self.settle_ready().await
-    }
-
-    /// Removes the events that releases up to 0.4.0 could not deliver, because their URL has no path. The next batch then takes the sequence
-    /// numbers that it had in these releases. For callers that repeat the batches of such a release: send the returned events after all others.
-    pub fn take_pathless_events(&mut self, events: &mut Vec<v1::Event>) -> Vec<v1::Event> {
-        let pathless = events.extract_if(.., |event| {
-            let page = self.config.keep_params.earlier_empty_page(&event.site, &event.url);
-            if let Some(page) = page {
-                self.numbers.skip_unless_used(self.shards.shard_of(page));
-            }
-            page.is_some()
-        });
-        let pathless = pathless.collect();
-        if events.is_empty() {
-            // No batch is left that would use these numbers.
-            self.numbers.mark_used(&[]);
-        }
-        pathless
     }
 
     /// Collects the outcomes that are known, without waiting for others. [`send`](Self::send) does this too. Call it if you send
@@ -423,9 +396,6 @@ impl Producer {
         let SealedBatch { events, blocks, bytes, outcome } = sealed;
         let batch = self.next_batch;
         let count = blocks.len();
-        if !self.check_reservation(&blocks) {
-            return Err(SendError::Numbers { events });
-        }
         let rejected: Vec<(Reason, u64)> =
             outcome.rejected.iter().map(|(&reason, &events)| (reason, events)).collect();
         let (ticket_sender, ticket) = Ticket::new(&outcome);
@@ -445,18 +415,6 @@ impl Producer {
             *self.totals.rejected.entry(reason).or_default() += events;
         }
         Ok(ticket)
-    }
-
-    /// Returns `true` if the sequence numbers of these blocks are reserved. Requests further numbers before they run out.
-    fn check_reservation(&mut self, blocks: &[v1::Block]) -> bool {
-        let Some(highest) = blocks.iter().map(|block| block.seq).max() else { return true };
-        let left = self.signals.reserved.load(Ordering::Acquire).saturating_sub(highest);
-        if left < RESERVE_BELOW && (left == 0 || highest >= self.reserve_at) {
-            self.reserve_at = highest + REPEAT_RESERVATION_AFTER;
-            // Sending fails if the task has ended, which `deliver` checks next.
-            _ = self.commands.send(Command::ReserveNumbers { next: self.numbers.next_unused() });
-        }
-        left > 0
     }
 
     /// Adds the outcomes that the delivery task has reported to the totals.

@@ -1,29 +1,26 @@
 //! Sequence numbers of blocks.
 //!
 //! Owns: the next number of each shard.
-//! Does not own: persisting the used numbers (`sequence_file`), the blocks.
+//! Does not own: the first number of a run (`spool`), the blocks.
 //!
 //! Invariants:
 //! * A shard's number is used once.
 //! * The blocks of a shard have consecutive numbers, independently of other shards. Their coverage is a single range, and stays
 //!   small.
 
-use std::collections::BTreeSet;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::sharding::ShardCount;
 use tidemark_proto::v1;
 
 /// Next number of each shard.
 #[derive(Debug)]
 pub(crate) struct SequenceNumbers {
     next: Vec<u64>,
-    /// Shards in which the next batch uses a number even without a block.
-    skipped: BTreeSet<ShardId>,
 }
 
 impl SequenceNumbers {
     /// Starts all shards with `first`.
     pub(crate) fn from(first: u64, shards: ShardCount) -> Self {
-        Self { next: vec![first; shards.get() as usize], skipped: BTreeSet::new() }
+        Self { next: vec![first; shards.get() as usize] }
     }
 
     /// Assigns the next numbers to the blocks of a batch, which ascend by shard. The numbers stay unused.
@@ -36,26 +33,14 @@ impl SequenceNumbers {
         }
     }
 
-    pub(crate) fn skip_unless_used(&mut self, shard: ShardId) {
-        self.skipped.insert(shard);
-    }
-
     /// Marks the numbers of the blocks of a batch as used.
     pub(crate) fn mark_used(&mut self, blocks: &[v1::Block]) {
-        for shard in std::mem::take(&mut self.skipped) {
-            self.next[shard.index()] += u64::from(blocks.iter().all(|block| block.shard != shard.get()));
-        }
         for block in blocks {
             if let Some(next) = self.next.get_mut(block.shard as usize) {
                 debug_assert_eq!(block.seq, *next, "the numbers of a shard are consecutive, and used once");
                 *next = block.seq + 1;
             }
         }
-    }
-
-    /// Returns the first number that no shard has used.
-    pub(crate) fn next_unused(&self) -> u64 {
-        self.next.iter().copied().max().unwrap_or_default()
     }
 }
 
@@ -81,6 +66,5 @@ mod tests {
         }
         let first = vec![(0, 100), (1, 100)];
         assert_eq!(given, [first, vec![(1, 101)], vec![(1, 101), (3, 100)], vec![(1, 102), (1, 103)]]);
-        assert_eq!(numbers.next_unused(), 104);
     }
 }

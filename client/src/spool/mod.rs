@@ -14,7 +14,7 @@ use crate::delivery::block::BlockKey;
 use crate::error::SpoolError;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use sequence_file::{RESERVED_NUMBERS, SequenceFile};
+use sequence_file::SequenceFile;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -58,8 +58,6 @@ pub(crate) struct OpenedSpool {
     pub(crate) producer: ProducerId,
     /// First number of this run.
     pub(crate) next_seq: u64,
-    /// First number that is not reserved yet.
-    pub(crate) reserved: u64,
     /// Blocks with their number of events. Each one is a batch of its own.
     pub(crate) blocks: Vec<(BlockKey, u32)>,
     pub(crate) recovery: SpoolRecovery,
@@ -118,19 +116,11 @@ impl Spool {
             recovery.events += u64::from(events);
             blocks.push((BlockKey { batch, shard: entry.id.shard.get(), seq: entry.id.seq }, events));
         }
-        let next_seq = sequence.map_or(0, |sequence| draw_first_number(id, sequence.reserved, &blocks));
+        let next_seq = sequence.map_or(0, |sequence| draw_first_number(id, sequence.last_run, &blocks));
+        SequenceFile { producer, shards, last_run: next_seq }.write(&dir)?;
         let keeps_file = config.spool_after.is_zero() && limit >= FILES * MIN_FILE_BYTES;
         let spool = Self { dir, store: BlockStore::new(journal, keeps_file), producer, shards };
-        let reserved = spool.reserve(next_seq)?;
-        Ok(OpenedSpool { spool, producer, next_seq, reserved, blocks, recovery })
-    }
-
-    /// Reserves numbers from `next` on, and returns the first one that is not reserved. The reservation is on disk before this
-    /// returns.
-    pub(crate) fn reserve(&self, next: u64) -> Result<u64, SpoolError> {
-        let reserved = next.saturating_add(RESERVED_NUMBERS);
-        SequenceFile { producer: self.producer, shards: self.shards, reserved }.write(&self.dir)?;
-        Ok(reserved)
+        Ok(OpenedSpool { spool, producer, next_seq, blocks, recovery })
     }
 
     /// Writes a block to disk. Calls `done` from another thread when the block is on disk or writing failed.
@@ -184,10 +174,10 @@ impl Spool {
 /// Returns the first number of a run in a used folder. Two runs of a billion batches each overlap with a probability of 2^-31.
 ///
 /// The content of the folder is mixed in for callers that give the same `id` at each start.
-fn draw_first_number(id: ProducerId, reserved: u64, blocks: &[(BlockKey, u32)]) -> u64 {
+fn draw_first_number(id: ProducerId, last_run: u64, blocks: &[(BlockKey, u32)]) -> u64 {
     let last_spooled = blocks.last().map_or(0, |(key, _)| key.seq);
     let mut number = 0_u64;
-    for part in [(id.as_u128() >> 64) as u64, id.as_u128() as u64, reserved, last_spooled] {
+    for part in [(id.as_u128() >> 64) as u64, id.as_u128() as u64, last_run, last_spooled] {
         number = StdRng::seed_from_u64(number ^ part).random();
     }
     // Other engines read the numbers of tables as signed ones.

@@ -1,10 +1,10 @@
-//! File with the id of a producer and its reserved sequence numbers.
+//! File with the id of a producer and a sequence number of its last run.
 //!
 //! Owns: the format of the file, and writing it before a number is used.
 //! Does not own: assigning numbers (`producer`), the blocks in the same folder (`spool`).
 //!
 //! ```text
-//! "tdmkseq" version(1)  producer(16)  shards(4, LE)  reserved(8, LE)  crc32c of all that (4, LE)
+//! "tdmkseq" version(1)  producer(16)  shards(4, LE)  last_run(8, LE)  crc32c of all that (4, LE)
 //! ```
 
 use crate::error::SpoolError;
@@ -18,16 +18,13 @@ const MAGIC: &[u8; 8] = b"tdmkseq\x01";
 const BYTES: usize = 8 + 16 + 4 + 8 + 4;
 const FILE: &str = "sequence";
 
-/// Sequence numbers that are reserved at a time. Releases up to 0.4.0 continue after them if they get the folder back.
-pub(crate) const RESERVED_NUMBERS: u64 = 100_000;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SequenceFile {
     pub(crate) producer: ProducerId,
     /// Shard count of the cluster that the blocks are for.
     pub(crate) shards: ShardCount,
-    /// The last run has used only numbers below this one.
-    pub(crate) reserved: u64,
+    /// A number of the last run. The next run draws its first number from it, so that no two runs draw the same.
+    pub(crate) last_run: u64,
 }
 
 pub(crate) fn path(dir: &Path) -> PathBuf {
@@ -67,7 +64,7 @@ impl SequenceFile {
         bytes.extend_from_slice(MAGIC);
         bytes.extend_from_slice(&self.producer.to_wire());
         bytes.extend_from_slice(&self.shards.get().to_le_bytes());
-        bytes.extend_from_slice(&self.reserved.to_le_bytes());
+        bytes.extend_from_slice(&self.last_run.to_le_bytes());
         bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }
@@ -80,11 +77,11 @@ impl SequenceFile {
         }
         let rest = content.strip_prefix(MAGIC.as_slice())?;
         let (producer, rest) = rest.split_at_checked(16)?;
-        let (shards, reserved) = rest.split_at_checked(4)?;
+        let (shards, last_run) = rest.split_at_checked(4)?;
         Some(Self {
             producer: ProducerId::from_wire(producer)?,
             shards: ShardCount::new(u32::from_le_bytes(shards.try_into().ok()?))?,
-            reserved: u64::from_le_bytes(reserved.try_into().ok()?),
+            last_run: u64::from_le_bytes(last_run.try_into().ok()?),
         })
     }
 }
@@ -94,17 +91,17 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn sequence(reserved: u64) -> SequenceFile {
-        SequenceFile { producer: ProducerId::from_u128(77), shards: ShardCount::DEFAULT, reserved }
+    fn sequence(last_run: u64) -> SequenceFile {
+        SequenceFile { producer: ProducerId::from_u128(77), shards: ShardCount::DEFAULT, last_run }
     }
 
     #[test]
     fn a_written_file_is_read_again_and_a_later_one_replaces_it() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(SequenceFile::read(dir.path()).unwrap(), None);
-        for reserved in [100_000, 200_000] {
-            sequence(reserved).write(dir.path()).unwrap();
-            assert_eq!(SequenceFile::read(dir.path()).unwrap(), Some(sequence(reserved)));
+        for last_run in [100_000, 200_000] {
+            sequence(last_run).write(dir.path()).unwrap();
+            assert_eq!(SequenceFile::read(dir.path()).unwrap(), Some(sequence(last_run)));
         }
     }
 
@@ -128,9 +125,9 @@ mod tests {
         }
 
         #[test]
-        fn any_sequence_survives_encoding(producer in any::<u128>(), bits in 0..13_u32, reserved in any::<u64>()) {
+        fn any_sequence_survives_encoding(producer in any::<u128>(), bits in 0..13_u32, last_run in any::<u64>()) {
             let shards = ShardCount::new(1 << bits).unwrap();
-            let sequence = SequenceFile { producer: ProducerId::from_u128(producer), shards, reserved };
+            let sequence = SequenceFile { producer: ProducerId::from_u128(producer), shards, last_run };
             prop_assert_eq!(SequenceFile::decode(&sequence.encode()), Some(sequence));
         }
     }

@@ -27,9 +27,6 @@ use tokio_stream::wrappers::{ReceiverStream, WatchStream};
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
 
-/// Start of the addresses of nodes that accept one block per message, like those of the first release.
-pub const FIRST_RELEASE: &str = "first";
-
 pub const SHARDS: u32 = 4;
 pub const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
 pub const SITE: &str = "example.com";
@@ -255,18 +252,15 @@ impl Ingest for Node {
 
     async fn send_blocks(
         &self,
-        request: Request<Streaming<v1::Block>>,
+        _: Request<Streaming<v1::Block>>,
     ) -> Result<Response<Self::SendBlocksStream>, Status> {
-        Ok(Response::new(self.start(request.into_inner().boxed())))
+        Err(Status::unimplemented("single blocks"))
     }
 
     async fn send_block_batches(
         &self,
         request: Request<Streaming<v1::BlockBatch>>,
     ) -> Result<Response<Self::SendBlockBatchesStream>, Status> {
-        if self.address.starts_with(FIRST_RELEASE) {
-            return Err(Status::unimplemented("unknown method"));
-        }
         let blocks = request.into_inner().flat_map(|batch| match batch {
             Ok(batch) => stream::iter(batch.blocks.into_iter().map(Ok).collect::<Vec<_>>()),
             Err(status) => stream::iter(vec![Err(status)]),

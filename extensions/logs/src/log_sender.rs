@@ -64,20 +64,13 @@ impl LogSender {
         sealed_at: EventTime,
     ) -> Result<(), ClientError> {
         let mut marks = batches.marks.into_iter();
-        let mut pathless_events = Vec::new();
-        let mut pathless_marks = Vec::new();
-        for mut batch in batches.events {
-            pathless_events.extend(self.events.take_pathless_events(&mut batch.events));
+        for batch in batches.events {
             send_to(&mut self.events, batch.events, sealed_at).await?;
             // There are no more marks than events.
-            let mut batch = marks.next().unwrap_or_default();
-            pathless_marks.extend(self.marks.take_pathless_events(&mut batch.events));
-            send_to(&mut self.marks, batch.events, sealed_at).await?;
+            send_to(&mut self.marks, marks.next().unwrap_or_default().events, sealed_at).await?;
         }
         debug_assert_eq!(marks.len(), 0);
-        // An earlier release may have stopped at these, after it had delivered the blocks that they belong to today.
-        send_to(&mut self.events, pathless_events, sealed_at).await?;
-        send_to(&mut self.marks, pathless_marks, sealed_at).await
+        Ok(())
     }
 
     /// Waits until everything is acknowledged.

@@ -1,7 +1,6 @@
 //! Each line of a log counts once, whatever changes between two imports.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
-use super::decided_once::blocks_with;
 use crate::forms::support::{clock, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::fs;
@@ -13,11 +12,9 @@ use tidemark_client::Dialer;
 use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
-use tidemark_tests::traffic::history_support::{DAY, advance, send_blocks};
+use tidemark_tests::traffic::history_support::{DAY, advance};
 use tokio::sync::Notify;
 
 const SITE: &str = "a.example";
@@ -147,24 +144,6 @@ async fn an_import_continues_after_its_seal_time_has_become_too_old() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_that_an_earlier_release_began_has_the_lines_that_were_accepted_then() {
-    let world = World::start().await;
-    fs::write(&world.log, line("", "/old", world.time.minus(DAY)).repeat(10) + &world.pages(100)).unwrap();
-    let since = world.time.minus(DAY + HOUR);
-    world
-        .import_without_acknowledgement(&ImportOptions { accepted_since: Some(since), ..world.options() })
-        .await;
-    let file = state_files(&world.options().known, "json").remove(0);
-    let mut state: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
-    state["pending"].as_object_mut().unwrap().remove("events_checksum").unwrap();
-    fs::write(file, state.to_string()).unwrap();
-    advance(&world.clock, 2 * HOUR);
-    let later = ImportOptions { accepted_since: Some(since.plus(2 * HOUR)), ..world.options() };
-    let report = import(&later, &world.log, &*world.clock, |_| {}).await.unwrap();
-    assert_eq!((report.totals.duplicate, world.count("views").await), (110, json!(110)));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_grows_by_parts_of_lines_counts_each_line_once() {
     let world = World::start().await;
     let json = format!(r#"{{"time":"{}","request":{{"method":"GET","uri":"/"}},"status":200}}"#, world.time);
@@ -203,40 +182,4 @@ async fn a_visit_continues_after_any_number_of_known_lines() {
     world.import(&known).await;
     world.import(&(known + &line("", "/second", world.time.plus(HOUR / 6)))).await;
     assert_eq!((world.count("views").await, world.count("visits").await), (json!(2), json!(1)));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_that_an_earlier_release_stopped_at_an_address_without_a_path_counts_each_line_once() {
-    const BATCH: usize = 8_192;
-    let world = World::start().await;
-    let shards = ShardCount::new(4).unwrap();
-    let refused = shards.shard_of(page_hash(SITE, ""));
-    assert_ne!(refused, shards.shard_of(page_hash(SITE, "/")));
-    // The address was alone in the refused block. The second batch has a block in each shard.
-    let pages = (0..).map(|page| format!("/{page}"));
-    let first: Vec<String> = pages
-        .clone()
-        .filter(|url| shards.shard_of(page_hash(SITE, url)) != refused)
-        .take(BATCH - 1)
-        .collect();
-    let second: Vec<String> = pages.take(100).collect();
-    let mut log = line("", "capacitor://a.example", world.time);
-    for (seq, urls) in (0..).zip([first, second]) {
-        log.extend(urls.iter().map(|url| line("", url, world.time)));
-        let time_ms = world.time.as_unix_ms();
-        let events = urls.into_iter().map(|url| v1::Event {
-            site: SITE.into(),
-            url: url.into(),
-            time_ms,
-            ..v1::Event::default()
-        });
-        send_blocks(&world.cluster.url(0), blocks_with(events.collect(), seq, world.clock.now(), 4)).await;
-    }
-    fs::write(&world.log, log).unwrap();
-    let options = ImportOptions {
-        producer: || Ok(ProducerId::from_u128(u128::from_be_bytes([7; 16]))),
-        ..world.options()
-    };
-    let totals = import(&options, &world.log, &*world.clock, |_| {}).await.unwrap().totals;
-    assert_eq!((totals.accepted - totals.duplicate, world.count("requests").await), (1, json!(BATCH + 100)));
 }

@@ -223,7 +223,7 @@ impl DeliveryScheduler {
         }
         let Some(pending) = self.pending.get(&key) else { return };
         let regions = self.routes.for_block(&pending.block);
-        // At one node, the copies of an order keep their sequence. Nodes of 0.5.0 need that to count them once.
+        // At one node, the copies of an order vote in their sequence, so the first one wins. At two nodes they would race.
         let order_shard =
             order_hash(&pending.block).and_then(|hash| Some(regions.first()?.shards()?.shard_of(hash).get()));
         let nearest = regions.first().filter(|_| pending.sends == 0 && order_shard.is_none());
