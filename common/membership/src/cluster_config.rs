@@ -6,6 +6,7 @@
 use crate::wire::plain_text::{MAX_CLUSTER_BYTES, is_plain};
 use serde::{Deserialize, Serialize};
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::cluster::protocol::ProtocolNumber;
 use tidemark_model::data::fingerprint::SchemaFingerprint;
 use tidemark_model::data::sharding::ShardCount;
 use xxhash_rust::xxh3::xxh3_64;
@@ -67,9 +68,10 @@ impl TryFrom<Wire> for ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Returns a hash that every datagram carries. Different configurations have different fingerprints.
+    /// Returns a hash that every datagram carries. Different configurations and protocols have different fingerprints.
     pub(crate) fn fingerprint(&self) -> u64 {
-        let mut text = format!("{}\0{}\0{}\0", self.name, self.shards.get(), self.replication);
+        let protocol = ProtocolNumber::OWN.0;
+        let mut text = format!("{protocol}\0{}\0{}\0{}\0", self.name, self.shards.get(), self.replication);
         text.push_str(&self.schema.digest().to_string());
         xxh3_64(text.as_bytes())
     }

@@ -7,6 +7,7 @@ use crate::cluster_config::ConfigDifference;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Incarnation, MemberState, NodeId, Role};
+use tidemark_model::cluster::protocol::ProtocolNumber;
 
 /// Event that is worth a line in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,11 +73,10 @@ pub(crate) enum MembershipEvent {
         id: NodeId,
         difference: ConfigDifference,
     },
-    OldRelease {
+    OtherProtocol {
         from: SocketAddr,
         id: NodeId,
-        version: String,
-        needed: String,
+        protocol: ProtocolNumber,
     },
     Compatible {
         from: SocketAddr,
@@ -148,9 +148,10 @@ impl MembershipEvent {
             Self::Refused { from, id, difference: ConfigDifference { setting, ours, theirs } } => {
                 tracing::warn!(member = %own, peer = %id, %from, setting, ours, theirs, "refused a member with another configuration");
             }
-            Self::OldRelease { from, id, version, needed } => {
-                let remedy = format!("stop it, and start it with {needed} or this release");
-                tracing::warn!(member = %own, peer = %id, %from, version, remedy, "refused a member of an old release");
+            Self::OtherProtocol { from, id, protocol } => {
+                let ours = ProtocolNumber::OWN;
+                let remedy = "stop all nodes and coordinators, and then start them with the new program";
+                tracing::warn!(member = %own, peer = %id, %from, %ours, theirs = %protocol, remedy, "refused a member with another protocol");
             }
             Self::Compatible { from, id } => {
                 tracing::info!(member = %own, peer = %id, %from, "another member has a different, compatible schema");

@@ -6,6 +6,7 @@
 use crate::cluster_config::ConfigDifference;
 use std::net::SocketAddr;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::cluster::protocol::ProtocolNumber;
 
 /// Reason for which a member cannot stay in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,20 +19,19 @@ pub enum MembershipFailure {
         /// Address of the other member.
         address: SocketAddr,
     },
-    /// Another member is more than one release behind.
+    /// Stop all members, and start them with one program.
     #[error(
-        "{id} ({address}) runs {version}, which is too old for this release: first upgrade all members to {needed}, \
-         or stop them all for the upgrade"
+        "{id} ({address}) speaks {protocol}, and this member speaks {}: stop all nodes and coordinators, and then start them \
+         with the new program. Edges keep events in their spools meanwhile",
+        ProtocolNumber::OWN
     )]
-    OldRelease {
+    OtherProtocol {
         /// Name of that member.
         id: NodeId,
         /// Its address.
         address: SocketAddr,
-        /// Its version.
-        version: String,
-        /// Earliest release that works with this one.
-        needed: String,
+        /// Its protocol.
+        protocol: ProtocolNumber,
     },
     /// Give this member the cluster's value, or the seeds of another cluster.
     #[error(

@@ -11,7 +11,7 @@ tidemark_server::metrics! {
     /// Metrics of one member.
     pub struct MembershipMeter { prefix: "tidemark", from: "members", scope: [node] }
     "Membership" {
-        /// Dropped datagrams. `seal`: another key; `facts`: other settings; `version`: another release; `replay`: a copy.
+        /// Dropped datagrams. `seal`: another key; `facts`: other settings; `version`: another protocol; `replay`: a copy.
         gossip_dropped: Family<Counter> [reason],
         /// Received datagrams.
         gossip_received: Counter,

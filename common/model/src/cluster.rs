@@ -8,6 +8,7 @@ pub mod identity_scope;
 pub mod member;
 pub mod ownership;
 pub mod placement;
+pub mod protocol;
 pub mod quota;
 pub mod rates;
 pub mod region;

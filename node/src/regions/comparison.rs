@@ -5,7 +5,7 @@
 
 use super::progress::Comparison;
 use super::wire::{digest, malformed, read_bucket, read_coverage, within, write_bucket};
-use super::{Exchange, ExchangeError, OtherRegion, POLL_EVERY, TRANSFER_WITHIN};
+use super::{Exchange, ExchangeError, OtherRegion, POLL_EVERY, RegionClient, TRANSFER_WITHIN};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::HistoryError;
 use std::collections::BTreeSet;
@@ -17,8 +17,6 @@ use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
-use tidemark_proto::v1::regions_client::RegionsClient;
-use tidemark_server::net::link::Link;
 use tidemark_server::work;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
@@ -84,7 +82,7 @@ impl Exchange {
     pub(super) async fn compare(
         &self,
         region: &OtherRegion,
-        client: &mut RegionsClient<Link>,
+        client: &mut RegionClient,
         buckets: &[(BucketStart, u64)],
     ) -> Result<Vec<WantedParts>, ExchangeError> {
         let Some(&(first, _)) = buckets.first() else { return Ok(Vec::new()) };
@@ -134,7 +132,7 @@ impl Exchange {
     /// Returns the coverage of the first of these buckets in the other region, at least of one.
     async fn their_buckets(
         &self,
-        client: &mut RegionsClient<Link>,
+        client: &mut RegionClient,
         timeline: &str,
         buckets: Vec<v1::BucketDigest>,
     ) -> Result<Vec<TheirBucket>, Status> {
@@ -191,7 +189,7 @@ impl Exchange {
     /// post under its key, number or id, each with its own time. It must not count in both buckets.
     async fn resealed(
         &self,
-        client: &mut RegionsClient<Link>,
+        client: &mut RegionClient,
         timeline: &str,
         bucket: BucketStart,
         missing: &CoverageByShard,

@@ -8,7 +8,10 @@
 
 use super::progress::OwnDay;
 use super::wire::{read_coverage, unpack, within, write_coverage};
-use super::{Exchange, ExchangeError, LIST_WITHIN, OtherRegion, POLL_EVERY, SHARD_WITHIN, TRANSFER_WITHIN};
+use super::{
+    Exchange, ExchangeError, LIST_WITHIN, OtherRegion, POLL_EVERY, RegionClient, SHARD_WITHIN,
+    TRANSFER_WITHIN,
+};
 use crate::replication::router::AdmittedBlock;
 use futures::future::try_join_all;
 use parking_lot::Mutex;
@@ -22,8 +25,6 @@ use tidemark_model::cluster::placement::Placement;
 use tidemark_model::data::coverage::Coverage;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_proto::v1;
-use tidemark_proto::v1::regions_client::RegionsClient;
-use tidemark_server::net::link::Link;
 use tidemark_server::work;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -137,7 +138,7 @@ impl Exchange {
             nodes: region.watcher.view().borrow().settled_nodes(),
         };
         let listed = within(LIST_WITHIN, client.list_journal(request)).await?.into_inner();
-        self.node.acceptance.add_region(listed.scoped_from_ms, self.node.clock.now());
+        self.node.acceptance.add_region(listed.scoped_from_ms);
         let mut missing =
             self.unknown(read_coverage(&listed.holds, self.node.resources.rules.shards)?).await?;
         if !source.is_first {
@@ -192,7 +193,7 @@ impl Exchange {
     async fn pull_journal(
         &self,
         region: &OtherRegion,
-        client: &mut RegionsClient<Link>,
+        client: &mut RegionClient,
         wanted: &CoverageByShard,
         after: Option<v1::JournalCursor>,
     ) -> Result<(), ExchangeError> {
@@ -234,7 +235,7 @@ impl Exchange {
     async fn list_commits(
         &self,
         region: &OtherRegion,
-        client: &mut RegionsClient<Link>,
+        client: &mut RegionClient,
         cursor: &mut Cursor,
         tag: u64,
     ) -> Result<(), ExchangeError> {

@@ -61,10 +61,12 @@ use tidemark_proto::v1::regions_client::RegionsClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::net::link::{Connect, Link, cause_of};
-use tidemark_server::regions::{RegionConfig, RegionWatcher};
+use tidemark_server::regions::{RegionConfig, RegionWatcher, add_protocol};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep};
-use tonic::Status;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Status};
 
 /// Interval at which tasks look for work.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -79,6 +81,18 @@ const ERROR_FOR: Duration = Duration::from_secs(60);
 /// Concurrent transfers of history to other regions. Each may hold a table of a day in memory.
 const HISTORY_TRANSFERS: usize = 2;
 const ALL_TIMES: [(EventTime, EventTime); 1] = [(EventTime::EPOCH, EventTime::MAX)];
+
+type RegionClient = RegionsClient<InterceptedService<Link, NameProtocol>>;
+
+/// Adds the protocol to each call.
+struct NameProtocol;
+
+impl Interceptor for NameProtocol {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        add_protocol(request.metadata_mut());
+        Ok(request)
+    }
+}
 
 /// Failed step of the exchange. It is repeated, and no data is lost.
 #[derive(Debug, thiserror::Error)]
@@ -149,7 +163,6 @@ struct OtherRegion {
 impl Exchange {
     pub(crate) fn new(node: ExchangeParts, connect: &Arc<dyn Connect>) -> Self {
         let other = |watcher: RegionWatcher| {
-            node.job_contexts.rollback.watch(watcher.view());
             Arc::new(OtherRegion {
                 progress: Mutex::new(Progress::new(node.config.region_lag, Instant::now())),
                 listed: Notify::new(),
@@ -335,14 +348,15 @@ impl OtherRegion {
         self.progress.lock()
     }
 
-    fn client(&self, node: &Member) -> Result<RegionsClient<Link>, Status> {
+    fn client(&self, node: &Member) -> Result<RegionClient, Status> {
         let link =
             self.watcher.link(&node.address).map_err(|error| Status::unavailable(error.to_string()))?;
-        Ok(RegionsClient::new(link).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
+        Ok(RegionsClient::with_interceptor(link, NameProtocol)
+            .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 
     /// Returns a client of the node that is asked about history. All nodes of a region read the same store.
-    fn history_client(&self) -> Result<RegionsClient<Link>, Status> {
+    fn history_client(&self) -> Result<RegionClient, Status> {
         self.client(&self.node_in_turn()?)
     }
 

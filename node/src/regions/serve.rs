@@ -29,11 +29,13 @@ use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
+use tidemark_server::regions::check_protocol;
 use tidemark_server::work;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
+use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
@@ -103,9 +105,11 @@ impl Exchange {
         (self.node.config.region_bandwidth / 2).min(MESSAGE_BYTES as u64) as usize
     }
 
-    fn caller(&self, name: &str) -> Result<&Arc<OtherRegion>, Status> {
+    fn caller(&self, name: &str, metadata: &MetadataMap) -> Result<&Arc<OtherRegion>, Status> {
         let unknown = || format!("region {:?} does not have {name:?} in --region-nodes", self.name());
-        self.other(name).ok_or_else(|| Status::permission_denied(unknown()))
+        let region = self.other(name).ok_or_else(|| Status::permission_denied(unknown()))?;
+        check_protocol(metadata, name).map_err(Status::failed_precondition)?;
+        Ok(region)
     }
 
     /// Returns the sites whose events a region must not get. It gets those of its own sites, which were accepted here before their binding.
@@ -169,7 +173,7 @@ impl Exchange {
         Ok(v1::ListJournalReply {
             holds: write_coverage(&holds),
             until: until.or(request.after),
-            scoped_from_ms: Some(self.node.acceptance.scopes().scoped_from_ms()),
+            scoped_from_ms: self.node.acceptance.scopes().scoped_from_ms(),
             has_more,
             complete,
             commits_tag: commits_tag.digest(),
@@ -404,10 +408,10 @@ impl RegionService {
     /// Runs a transfer until it ends, its caller leaves, or the node stops. Only a complete transfer ends without an error.
     fn transfer<T: Message + 'static, F: Future<Output = Result<(), ExchangeError>> + Send + 'static>(
         &self,
-        region: &str,
+        region: &Arc<OtherRegion>,
         send: impl FnOnce(Arc<Exchange>, Transfer<T>) -> F,
-    ) -> Result<Response<Replies<T>>, Status> {
-        let region = Arc::clone(self.exchange.caller(region)?);
+    ) -> Response<Replies<T>> {
+        let region = Arc::clone(region);
         let (messages, replies) = mpsc::channel(1);
         let sending = send(Arc::clone(&self.exchange), Transfer { region, messages: messages.clone() });
         let shutdown = self.shutdown.clone();
@@ -422,7 +426,7 @@ impl RegionService {
                 _ = messages.send(Err(status)).await;
             }
         });
-        Ok(Response::new(ReceiverStream::new(replies).boxed()))
+        Response::new(ReceiverStream::new(replies).boxed())
     }
 }
 
@@ -432,7 +436,7 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::ListJournalRequest>,
     ) -> Result<Response<v1::ListJournalReply>, Status> {
-        let region = self.exchange.caller(&request.get_ref().region)?;
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let exchange = Arc::clone(&self.exchange);
         let reply = work::run(move || exchange.list_journal(request.get_ref())).await?;
         // Listings do not wait for their share: they decide whether answers are complete.
@@ -446,17 +450,18 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::PullJournalRequest>,
     ) -> Result<Response<Self::PullJournalStream>, Status> {
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let request = request.into_inner();
-        self.transfer(&request.region.clone(), |exchange, transfer| async move {
+        Ok(self.transfer(region, |exchange, transfer| async move {
             exchange.send_journaled(request, &transfer).await
-        })
+        }))
     }
 
     async fn list_commits(
         &self,
         request: Request<v1::ListCommitsRequest>,
     ) -> Result<Response<v1::ListCommitsReply>, Status> {
-        let region = self.exchange.caller(&request.get_ref().region)?;
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let exchange = Arc::clone(&self.exchange);
         let reply =
             work::run(move || exchange.list_days(&request.into_inner().tags.into_iter().collect())).await?;
@@ -468,7 +473,7 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::CompareCommitsRequest>,
     ) -> Result<Response<v1::CompareCommitsReply>, Status> {
-        let region = self.exchange.caller(&request.get_ref().region)?;
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let reply = self.exchange.compare_buckets(request.into_inner()).await?;
         Ok(Response::new(region.paced(reply).await))
     }
@@ -479,10 +484,11 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::PullCommitsRequest>,
     ) -> Result<Response<Self::PullCommitsStream>, Status> {
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let request = request.into_inner();
-        self.transfer(&request.region.clone(), |exchange, transfer| async move {
+        Ok(self.transfer(region, |exchange, transfer| async move {
             exchange.send_committed(request, &transfer).await
-        })
+        }))
     }
 
     async fn list_old_days(
@@ -490,7 +496,7 @@ impl v1::regions_server::Regions for RegionService {
         request: Request<v1::ListOldDaysRequest>,
     ) -> Result<Response<v1::ListOldDaysReply>, Status> {
         let node = &self.exchange.node;
-        let region = self.exchange.caller(&request.get_ref().region)?;
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let bindings = &self.exchange.withheld_from(region);
         let committed = self.exchange.committed().map_err(ExchangeError::from)?;
         let days = committed
@@ -505,17 +511,18 @@ impl v1::regions_server::Regions for RegionService {
         &self,
         request: Request<v1::PullSegmentRequest>,
     ) -> Result<Response<Self::PullSegmentStream>, Status> {
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let request = request.into_inner();
-        self.transfer(&request.region.clone(), |exchange, transfer| async move {
+        Ok(self.transfer(region, |exchange, transfer| async move {
             exchange.send_segment(request, &transfer).await
-        })
+        }))
     }
 
     async fn list_erasures(
         &self,
         request: Request<v1::ListErasuresRequest>,
     ) -> Result<Response<v1::ListErasuresReply>, Status> {
-        let region = self.exchange.caller(&request.get_ref().region)?;
+        let region = self.exchange.caller(&request.get_ref().region, request.metadata())?;
         let reply = self.exchange.new_erasures(request.into_inner()).await?;
         region.charge(&reply);
         Ok(Response::new(reply))

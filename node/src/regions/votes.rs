@@ -4,7 +4,6 @@
 //! like any block, but read from all of them.
 
 use super::{Exchange, OtherRegion};
-use crate::ingest::acceptance::VOTES_SINCE;
 use futures::future::try_join_all;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::acceptance_client::AcceptanceClient;
 use tidemark_server::net::link::cause_of;
 use tokio::time::timeout;
-use tonic::{Code, Status};
+use tonic::Status;
 
 impl Exchange {
     /// Returns true if another region may accept events of this site.
@@ -20,12 +19,7 @@ impl Exchange {
         !self.others.is_empty() && !self.bindings.is_bound(site)
     }
 
-    /// Returns true if another region has a node that stores orders without a vote.
-    pub(crate) fn has_node_without_votes(&self) -> bool {
-        self.others.iter().any(|region| region.watcher.view().borrow().has_node_before(VOTES_SINCE))
-    }
-
-    /// Returns the reply of each region that votes.
+    /// Returns the reply of each region that is not given up.
     ///
     /// # Errors
     /// The reason for which orders must wait.
@@ -66,8 +60,6 @@ impl OtherRegion {
         }
         match outcome {
             Ok(reply) => Ok(Some(reply.into_inner())),
-            // 0.5.0 stores orders without a vote.
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
             Err(status) => Err(format!("region {name}: {}", cause_of(&status))),
         }
     }

@@ -256,7 +256,7 @@ impl AntiEntropy {
         let not_yet: BTreeSet<u32> = reply.not_yet.iter().copied().collect();
         let mut done: BTreeSet<ShardId> =
             shards.iter().copied().filter(|shard| !not_yet.contains(&shard.get())).collect();
-        let evidence = self.evidence_of(node, &reply, shards);
+        let evidence = self.evidence_of(&reply);
         let wanted = self.missing_blocks(&reply.holds).await?;
         let pulled = self.pull(node, wanted.clone()).await;
         done.retain(|shard| !wanted.contains_key(shard) || pulled.contains(shard));
@@ -271,20 +271,11 @@ impl AntiEntropy {
         Ok(done)
     }
 
-    /// Returns what a node told of the blocks that it may lack. A node of version 0.1 tells nothing; it counts as complete if others may read
-    /// these shards from it.
-    fn evidence_of(&self, node: &Member, reply: &v1::CompareReply, shards: &[ShardId]) -> Compared {
+    /// Returns what a node told of the blocks that it may lack.
+    fn evidence_of(&self, reply: &v1::CompareReply) -> Compared {
         let ids = |names: &[String]| names.iter().filter_map(|name| NodeId::new(name).ok()).collect();
-        let tells = !(reply.complete.is_empty() && reply.lacking.is_empty() && reply.missing.is_empty());
-        let complete = if tells {
-            reply.complete.iter().filter_map(|&shard| self.shards.shard(shard)).collect()
-        } else {
-            let placement = Arc::clone(&self.routing.borrow().placement);
-            let is_reader = |shard: &ShardId| placement.readers(*shard).any(|reader| reader.id == node.id);
-            shards.iter().copied().filter(is_reader).collect()
-        };
         Compared {
-            complete,
+            complete: reply.complete.iter().filter_map(|&shard| self.shards.shard(shard)).collect(),
             lacking: ids(&reply.lacking),
             missing: ids(&reply.missing),
             ..Compared::default()

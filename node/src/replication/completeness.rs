@@ -144,11 +144,6 @@ impl Completeness {
         completeness
     }
 
-    /// Returns true if the data folder has the file. Releases before 0.3.0 did not write it.
-    pub(crate) fn is_recorded(data: &Path) -> bool {
-        data.join(FILE).exists()
-    }
-
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }

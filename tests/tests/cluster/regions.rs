@@ -21,8 +21,9 @@ use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
+use tidemark_proto::v1::regions_client::RegionsClient;
 use tidemark_proto::v1::value::Kind;
-use tidemark_server::regions::RegionConfig;
+use tidemark_server::regions::{RegionConfig, add_protocol};
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
@@ -143,6 +144,21 @@ async fn stored_events(cluster: &Cluster) -> BTreeMap<String, u64> {
         }
     }
     sites
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_with_another_protocol_is_refused_with_the_remedy() {
+    let eu = Regions::new().start("eu", 1).await;
+    eu.until_history_is_read().await;
+    let mut us = RegionsClient::connect(eu.url(0)).await.unwrap();
+    let request = v1::ListCommitsRequest { region: "us".to_owned(), tags: Vec::new() };
+    let status = us.list_commits(request.clone()).await.unwrap_err();
+    assert_eq!(status.code(), tonic::Code::FailedPrecondition);
+    assert!(status.message().contains("stop all nodes and coordinators"), "{status}");
+
+    let mut request = tonic::Request::new(request);
+    add_protocol(request.metadata_mut());
+    us.list_commits(request).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,10 +16,11 @@ use crate::event::MembershipEvent;
 use crate::failure::MembershipFailure;
 use crate::protocol::address_throttle::AddressThrottle;
 use crate::protocol::compatible_configs::CompatibleConfigs;
-use crate::wire::message::{Envelope, Message, PeerConfig};
+use crate::wire::message::{Message, PeerConfig};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::cluster::protocol::ProtocolNumber;
 use tokio::time::Instant;
 
 /// Time that a refused member has to find a compatible one.
@@ -58,8 +59,6 @@ pub(crate) struct ConfigHandshake {
     compatible: CompatibleConfigs,
     replies: AddressThrottle,
     logs: AddressThrottle,
-    /// Apart from `logs`, because a line about its schema precedes the refusal of an old release.
-    release_logs: AddressThrottle,
     /// A member with the same configuration was met.
     has_met_same: bool,
     /// Failure of a refused member, and when it takes effect.
@@ -74,7 +73,6 @@ impl ConfigHandshake {
             compatible: CompatibleConfigs::default(),
             replies: AddressThrottle::new(REPLY_INTERVAL),
             logs: AddressThrottle::new(LOG_INTERVAL),
-            release_logs: AddressThrottle::new(LOG_INTERVAL),
             has_met_same: false,
             failing: None,
         }
@@ -114,11 +112,7 @@ impl ConfigHandshake {
                     HandshakeOutcome { event, ..HandshakeOutcome::default() }
                 }
             },
-            _ => {
-                let challenge = || Message::Challenge(self.own.clone());
-                let reply = self.replies.allows(from, now).then(challenge);
-                HandshakeOutcome { reply, ..HandshakeOutcome::default() }
-            }
+            _ => HandshakeOutcome { reply: self.challenge(from, now), ..HandshakeOutcome::default() },
         }
     }
 
@@ -129,7 +123,7 @@ impl ConfigHandshake {
         established: Option<Instant>,
         now: Instant,
     ) -> HandshakeOutcome {
-        let reply = self.replies.allows(from, now).then(|| Message::Config(self.own.clone()));
+        let reply = self.replies.allows(from, now).then(|| self.own_config());
         let Some(difference) = self.own.config.difference(&peer.config) else {
             return HandshakeOutcome { reply, ..self.accept(peer, from, now) };
         };
@@ -163,16 +157,25 @@ impl ConfigHandshake {
         }
     }
 
-    /// Returns the challenge of a cluster with this name. A receiver that knows no other member stops.
-    pub(crate) fn refusal(&self, name: String) -> Envelope {
-        let mut own = self.own.clone();
-        own.config.name = name;
-        Envelope { fingerprint: own.config.fingerprint(), message: Message::Challenge(own) }
+    fn challenge(&mut self, to: SocketAddr, now: Instant) -> Option<Message> {
+        self.replies.allows(to, now).then(|| Message::Challenge(self.own.clone()))
     }
 
-    /// Returns true if a refusal of this address is due for a line in the log.
-    pub(crate) fn may_log(&mut self, from: SocketAddr, now: Instant) -> bool {
-        self.release_logs.allows(from, now)
+    pub(crate) fn own_config(&self) -> Message {
+        Message::Config(self.own.clone())
+    }
+
+    /// Handles the configuration of a member with another protocol. The reply tells that member why it is ignored.
+    pub(crate) fn refuse_protocol(
+        &mut self,
+        id: &NodeId,
+        protocol: ProtocolNumber,
+        from: SocketAddr,
+        now: Instant,
+    ) -> HandshakeOutcome {
+        let refused = MembershipEvent::OtherProtocol { from, id: id.clone(), protocol };
+        let event = self.logs.allows(from, now).then_some(refused);
+        HandshakeOutcome { reply: self.challenge(from, now), event, is_newly_compatible: false }
     }
 
     /// Notes a compatible member: the refusing ones are of another cluster, unless they refuse a name of the schema.

@@ -53,6 +53,9 @@ impl Protocol {
         if self.lifecycle != Lifecycle::Running {
             return;
         }
+        if let Message::OtherProtocol { id, protocol } = &envelope.message {
+            return self.refuse_protocol(id, *protocol, from, now.instant);
+        }
         let has_config = matches!(envelope.message, Message::Challenge(_) | Message::Config(_));
         match self.handshake.relation(envelope.fingerprint) {
             // Members with the same configuration do not exchange it.
@@ -95,7 +98,7 @@ impl Protocol {
                 }
             }
             // Handled above.
-            Message::Challenge(_) | Message::Config(_) => {}
+            Message::Challenge(_) | Message::Config(_) | Message::OtherProtocol { .. } => {}
         }
     }
 
@@ -111,9 +114,7 @@ impl Protocol {
         if let Some(reply) = reply {
             self.send(from, reply);
         }
-        // A member that replies to a challenge announces itself next. If its release is too old, it must not feel accepted before that.
-        if is_newly_compatible && (self.is_starting(now.instant) || matches!(message, Message::Challenge(_)))
-        {
+        if is_newly_compatible {
             // Earlier announcements of the other member were dropped.
             self.announce_to(from);
         }
@@ -133,9 +134,6 @@ impl Protocol {
         let Some(Packet { header, updates }) = Packet::parse(packet) else {
             return self.count(MetricUpdate::Dropped(DropReason::Undecodable));
         };
-        if !self.admit_release(&header.src, now.instant) {
-            return;
-        }
         let own = self.own().clone();
         if updates.iter().any(|update| *update.id() == own && update.state() == foca::State::Suspect) {
             self.count(MetricUpdate::Suspected);

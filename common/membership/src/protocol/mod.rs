@@ -12,7 +12,7 @@ pub(crate) mod address_throttle;
 pub(crate) mod compatible_configs;
 pub(crate) mod config_handshake;
 mod inbound;
-mod releases;
+mod other_protocols;
 mod state_changes;
 pub(crate) mod timers;
 

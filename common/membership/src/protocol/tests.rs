@@ -4,6 +4,7 @@ use super::*;
 use crate::cluster_config::tests::config as cluster_config;
 use crate::wire::key::ClusterKey;
 use tidemark_model::cluster::member::{MemberState, Role};
+use tidemark_model::cluster::protocol::ProtocolNumber;
 
 fn protocol(name: &str, port: u16, seeds: &[&str], now: Instant) -> Protocol {
     let config = MembershipConfig {
@@ -113,4 +114,58 @@ proptest::proptest! {
             a.take_actions(now.instant);
         }
     }
+}
+
+/// Returns the actions of a member that has met another one of its protocol, and hears of a third one this long after its start.
+fn meet_other_protocol(protocol_number: ProtocolNumber, after: Duration) -> Vec<Action> {
+    let start = Now { instant: Instant::now(), unix_ms: 1 };
+    let mut a = protocol("a", 1, &["10.0.0.1:2"], start.instant);
+    let mut b = protocol("b", 2, &[], start.instant);
+    a.tick(start);
+    exchange(&mut a, &mut b, start);
+    let now = Now { instant: start.instant + after, ..start };
+    let message = Message::OtherProtocol { id: NodeId::new("c").unwrap(), protocol: protocol_number };
+    let envelope = Envelope { fingerprint: 1, message };
+    for _ in 0..2 {
+        a.receive(&envelope, SocketAddr::from(([10, 0, 0, 1], 3)), now);
+    }
+    assert_eq!(a.view().members().len(), 2);
+    a.take_actions(now.instant)
+}
+
+fn sent_messages(actions: &[Action]) -> Vec<&Message> {
+    let mut messages = Vec::new();
+    for action in actions {
+        if let Action::Send { envelope, .. } = action {
+            messages.push(&envelope.message);
+        }
+    }
+    messages
+}
+
+#[tokio::test]
+async fn a_member_that_starts_beside_another_protocol_stops_with_the_remedy() {
+    for (number, name) in
+        [(ProtocolNumber::NONE, "a protocol without a number"), (ProtocolNumber(99), "protocol 99")]
+    {
+        let actions = meet_other_protocol(number, Duration::from_secs(1));
+        let Some(Action::Fail(failure)) = actions.iter().find(|action| matches!(action, Action::Fail(_)))
+        else {
+            panic!("{actions:?}")
+        };
+        let text = failure.to_string();
+        assert!(text.starts_with(&format!("c (10.0.0.1:3) speaks {name}, and")), "{text}");
+        assert!(text.contains("stop all nodes and coordinators"), "{text}");
+        assert!(matches!(sent_messages(&actions)[..], [Message::Config(_)]), "{actions:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_running_member_refuses_another_protocol_and_goes_on() {
+    let actions = meet_other_protocol(ProtocolNumber::NONE, other_protocols::STARTS_FOR);
+    assert!(!actions.iter().any(|action| matches!(action, Action::Fail(_))), "{actions:?}");
+    let logged =
+        actions.iter().filter(|action| matches!(action, Action::Log(MembershipEvent::OtherProtocol { .. })));
+    assert_eq!(logged.count(), 1);
+    assert!(matches!(sent_messages(&actions)[..], [Message::Challenge(_)]), "{actions:?}");
 }

@@ -13,10 +13,6 @@ use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use tidemark_model::cluster::member::{Incarnation, Member, MemberState, NodeId, Role, Zone};
 
-/// Version suffix that marks a read-only member. Members of the first release accept any version text, but cannot read a message
-/// with an additional field.
-const READ_ONLY: &str = "+read-only";
-
 /// State that a member announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
@@ -114,15 +110,11 @@ struct Wire {
     address: String,
     zone: Option<String>,
     version: String,
+    is_read_only: bool,
 }
 
 impl From<Identity> for Wire {
     fn from(identity: Identity) -> Self {
-        let mut version = identity.version;
-        if identity.is_read_only {
-            version.truncate(MAX_VERSION_BYTES - READ_ONLY.len());
-            version.push_str(READ_ONLY);
-        }
         Self {
             id: identity.id.to_string(),
             incarnation: identity.incarnation.0,
@@ -139,7 +131,8 @@ impl From<Identity> for Wire {
             gossip: identity.gossip,
             address: identity.address,
             zone: identity.zone.map(|zone| zone.to_string()),
-            version,
+            version: identity.version,
+            is_read_only: identity.is_read_only,
         }
     }
 }
@@ -157,10 +150,6 @@ impl TryFrom<Wire> for Identity {
         if !plain || wire.gossip.port() == 0 || wire.incarnation > u64::MAX / 2 {
             return Err(InvalidIdentity);
         }
-        let (version, is_read_only) = match wire.version.strip_suffix(READ_ONLY) {
-            Some(version) => (version.to_owned(), true),
-            None => (wire.version, false),
-        };
         Ok(Self {
             id: NodeId::new(wire.id).map_err(|_| InvalidIdentity)?,
             incarnation: Incarnation(wire.incarnation),
@@ -179,8 +168,8 @@ impl TryFrom<Wire> for Identity {
             gossip: wire.gossip,
             address: wire.address,
             zone: wire.zone.map(|zone| zone.parse().map_err(|_| InvalidIdentity)).transpose()?,
-            version,
-            is_read_only,
+            version: wire.version,
+            is_read_only: wire.is_read_only,
         })
     }
 }
@@ -200,7 +189,7 @@ pub(crate) mod tests {
             phase,
             zone: None,
             address: format!("{name}:7100"),
-            version: "0.1.0".into(),
+            version: "1.2.3".into(),
             is_read_only: false,
         }
     }
@@ -237,7 +226,7 @@ pub(crate) mod tests {
         #[test]
         fn an_identity_survives_encoding(
             name in "[a-z0-9._:-]{1,64}", incarnation in 0..u64::MAX / 2, zone in proptest::option::of("[a-z]{1,64}"),
-            address in "[!-~]{0,128}", version in "[!-~]{0,22}", phase in 0_usize..4, port in 1_u16..,
+            address in "[!-~]{0,128}", version in "[!-~]{0,32}", phase in 0_usize..4, port in 1_u16..,
             is_read_only in any::<bool>(),
         ) {
             let phases = [Phase::Is(MemberState::Joining), ACTIVE, Phase::Is(MemberState::Leaving), Phase::Gone];

@@ -25,7 +25,7 @@ impl ClusterKey {
     pub fn of(text: &str) -> Self {
         let hash = |text: &str| -> [u8; 32] { Sha256::digest(text.as_bytes()).into() };
         let trimmed = text.trim_end_matches(['\r', '\n']);
-        // Older members open only datagrams that are sealed with the text exactly as it was given to them.
+        // The keys are the same in all protocols, so that a member notices one of another protocol.
         let sealing = hash(text);
         Self { sealing, opening: [sealing, hash(trimmed), hash(&format!("{trimmed}\n"))] }
     }

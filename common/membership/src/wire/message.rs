@@ -8,6 +8,7 @@ use crate::wire::seal::{MAX_SEALED_BYTES, SEAL_BYTES};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use tidemark_model::cluster::member::{Incarnation, NodeId};
+use tidemark_model::cluster::protocol::ProtocolNumber;
 
 /// Most names in one message.
 pub(crate) const MAX_NAMES: usize = 12;
@@ -15,6 +16,8 @@ pub(crate) const MAX_NAMES: usize = 12;
 pub(crate) const HEAD_BYTES: usize = 9;
 /// Largest packet of `foca`. A sealed message with it stays below `MAX_SEALED_BYTES`.
 pub(crate) const MAX_PACKET_BYTES: usize = 1300;
+/// Name of the cluster that a member without a protocol number reads in a configuration. It prints the name with its refusal.
+const REMEDY_AS_CLUSTER: &str = "of-another-protocol:stop-all-members-and-start-the-new-program";
 
 const _: () = assert!(MAX_PACKET_BYTES + HEAD_BYTES + SEAL_BYTES <= MAX_SEALED_BYTES);
 
@@ -38,6 +41,8 @@ pub(crate) enum Message {
     Challenge(PeerConfig),
     /// Reply to a challenge with the sender's configuration.
     Config(PeerConfig),
+    /// Challenge or reply of a member with another protocol, whose configuration cannot be read.
+    OtherProtocol { id: NodeId, protocol: ProtocolNumber },
     /// The receiver is suspected in this incarnation. It must refute with a `foca` incarnation above the given one.
     Suspected { incarnation: Incarnation, foca_incarnation: u16 },
     /// Asks which of these nodes have left for good.
@@ -59,10 +64,12 @@ struct WireOutdated {
     gossip: SocketAddr,
 }
 
+/// Start of a challenge and of its reply in every protocol. The number of the protocol follows, and then the configuration.
 #[derive(Serialize, Deserialize)]
-struct WirePeerConfig {
+struct WireSender {
     id: String,
-    config: Vec<u8>,
+    /// Configuration for members without a protocol number, which read nothing after it.
+    unnumbered_config: Vec<u8>,
 }
 
 impl Envelope {
@@ -74,8 +81,13 @@ impl Envelope {
                 2,
                 bytes_of(&WireOutdated { id: id.to_string(), incarnation: incarnation.0, gossip: *gossip }),
             ),
-            Message::Challenge(peer) => (3, peer.encode()),
-            Message::Config(peer) => (4, peer.encode()),
+            Message::Challenge(peer) => {
+                (3, encode_config(&peer.id, ProtocolNumber::OWN, &peer.config.to_bytes()))
+            }
+            Message::Config(peer) => {
+                (4, encode_config(&peer.id, ProtocolNumber::OWN, &peer.config.to_bytes()))
+            }
+            Message::OtherProtocol { id, protocol } => (3, encode_config(id, *protocol, &[])),
             Message::WhoLeft(ids) => (5, bytes_of(&names(ids))),
             Message::HaveLeft(ids) => (6, bytes_of(&names(ids))),
             Message::Suspected { incarnation, foca_incarnation } => {
@@ -100,8 +112,8 @@ impl Envelope {
                 let id = NodeId::new(wire.id).ok()?;
                 Message::Outdated { id, incarnation: Incarnation(wire.incarnation), gossip: wire.gossip }
             }
-            3 => Message::Challenge(PeerConfig::decode(body)?),
-            4 => Message::Config(PeerConfig::decode(body)?),
+            3 => decode_config(body, Message::Challenge)?,
+            4 => decode_config(body, Message::Config)?,
             5 => Message::WhoLeft(ids(body)?),
             6 => Message::HaveLeft(ids(body)?),
             7 => {
@@ -114,15 +126,25 @@ impl Envelope {
     }
 }
 
-impl PeerConfig {
-    fn encode(&self) -> Vec<u8> {
-        bytes_of(&WirePeerConfig { id: self.id.to_string(), config: self.config.to_bytes() })
-    }
+fn encode_config(id: &NodeId, protocol: ProtocolNumber, config: &[u8]) -> Vec<u8> {
+    // A cluster with one shard, one owner and one name in its schema.
+    let unnumbered_config = bytes_of(&(REMEDY_AS_CLUSTER, 1_u32, 1_u8, vec![0_u8; 8]));
+    let mut bytes = bytes_of(&(WireSender { id: id.to_string(), unnumbered_config }, protocol.0));
+    bytes.extend_from_slice(config);
+    bytes
+}
 
-    fn decode(body: &[u8]) -> Option<Self> {
-        let wire: WirePeerConfig = postcard::from_bytes(body).ok()?;
-        Some(Self { id: NodeId::new(wire.id).ok()?, config: ClusterConfig::from_bytes(&wire.config)? })
+fn decode_config(body: &[u8], message: fn(PeerConfig) -> Message) -> Option<Message> {
+    let (sender, rest): (WireSender, _) = postcard::take_from_bytes(body).ok()?;
+    let id = NodeId::new(sender.id).ok()?;
+    if rest.is_empty() {
+        return Some(Message::OtherProtocol { id, protocol: ProtocolNumber::NONE });
     }
+    let (number, config) = postcard::take_from_bytes(rest).ok()?;
+    Some(match ProtocolNumber(number) {
+        ProtocolNumber::OWN => message(PeerConfig { id, config: ClusterConfig::from_bytes(config)? }),
+        protocol => Message::OtherProtocol { id, protocol },
+    })
 }
 
 fn bytes_of(wire: &impl Serialize) -> Vec<u8> {
@@ -168,6 +190,7 @@ mod tests {
             },
             Message::Challenge(peer()),
             Message::Config(peer()),
+            Message::OtherProtocol { id: id("n1"), protocol: ProtocolNumber(300) },
             Message::WhoLeft(vec![id(&"n".repeat(64)); MAX_NAMES]),
             Message::HaveLeft(vec![]),
             Message::Suspected { incarnation: Incarnation(7), foca_incarnation: 3 },
@@ -182,6 +205,18 @@ mod tests {
             assert!(bytes.len() + SEAL_BYTES <= MAX_SEALED_BYTES);
             assert_eq!(Envelope::decode(&bytes), Some(envelope));
         }
+    }
+
+    #[test]
+    fn a_member_without_a_protocol_number_is_recognized_and_reads_the_remedy() {
+        let id = NodeId::new("n1").unwrap();
+        let theirs = bytes_of(&WireSender { id: id.to_string(), unnumbered_config: config().to_bytes() });
+        let expected = Message::OtherProtocol { id: id.clone(), protocol: ProtocolNumber::NONE };
+        assert_eq!(decode_config(&theirs, Message::Challenge), Some(expected));
+
+        let ours = encode_config(&id, ProtocolNumber::OWN, &config().to_bytes());
+        let sender: WireSender = postcard::from_bytes(&ours).unwrap();
+        assert_eq!(ClusterConfig::from_bytes(&sender.unnumbered_config).unwrap().name, REMEDY_AS_CLUSTER);
     }
 
     proptest! {

@@ -13,8 +13,7 @@ use crate::wire::replay::{NoncePrefix, ReplayWindows};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 
-/// Version of the datagram and message formats. Datagrams of another version are dropped.
-/// 2: members send fingerprints of their schemas.
+/// Version of the seal. Datagrams of another version are dropped without a reply, so a new protocol keeps this one.
 const VERSION: u8 = 2;
 const PREFIX_BYTES: usize = 16;
 const NONCE_BYTES: usize = 24;

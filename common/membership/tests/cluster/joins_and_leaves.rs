@@ -17,7 +17,7 @@ async fn members_meet_through_one_seed_and_learn_each_others_properties() {
     assert!(took < Duration::from_secs(2), "{took:?}");
     let n4 = cluster.member("n0").member("n4").unwrap();
     assert_eq!((n4.state, n4.role, &*n4.address), (MemberState::Joining, Role::Node, "n4:7100"));
-    assert_eq!((n4.zone.unwrap().to_string(), &*n4.version), ("zone-n4".into(), "0.1.0"));
+    assert_eq!((n4.zone.unwrap().to_string(), &*n4.version), ("zone-n4".into(), "1.2.3"));
     assert!(cluster.member("n4").membership.expects_others());
     assert!(!cluster.member("n0").membership.expects_others(), "its only seed is itself");
 }

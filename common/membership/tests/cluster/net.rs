@@ -281,7 +281,7 @@ pub(crate) fn node(name: &str) -> Start {
         key: ClusterKey::of("secret"),
         timing: Timing::default(),
         folder: None,
-        version: "0.1.0".into(),
+        version: "1.2.3".into(),
     };
     Start { config, clock_error_ms: 0 }
 }

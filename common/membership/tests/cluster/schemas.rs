@@ -90,39 +90,13 @@ async fn a_member_that_redefines_a_common_name_is_refused() {
     assert_eq!(cluster.member("n0").sees(), ["n0", "n1", "n2"]);
 }
 
-/// Each release has further defaults.
-fn with_release(name: &str, minor: u32) -> Start {
-    let mut start = with_measure(name, &format!("likes{minor}=count(like)"));
-    start.config.version = format!("0.{minor}.0");
-    start
-}
-
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_two_releases_from_a_running_one_stops_with_the_remedy() {
-    for (running, starting, remedy) in [
-        ([5, 5], 6, None),
-        ([6, 6], 5, None),
-        ([4, 4], 6, Some("first upgrade all members to 0.5.0")),
-        ([5, 4], 6, Some("first upgrade all members to 0.5.0")),
-        ([6, 6], 4, Some("only-for-0.5.0-or-later")),
-    ] {
-        let mut cluster = Cluster::empty(1, FINE);
-        for (name, minor) in names(2).iter().zip(running) {
-            cluster.start(name, with_release(name, minor));
-        }
-        cluster.settle().await;
-        pass(20.0).await;
-        cluster.start("n7", with_release("n7", starting).with_seeds(&["n0"]));
-        let failure = failure_within(&cluster, "n7", 20).await.map(|failure| failure.to_string());
-        match remedy {
-            Some(remedy) => assert!(
-                failure.as_ref().is_some_and(|text| text.contains(remedy)),
-                "{running:?}: {failure:?}"
-            ),
-            None => assert!(failure.is_none() && cluster.agree(), "{running:?}: {failure:?}"),
-        }
-        for name in names(2) {
-            assert_eq!(failure_within(&cluster, &name, 0).await, None);
-        }
-    }
+async fn members_of_one_protocol_meet_whatever_their_versions() {
+    let mut cluster = Cluster::of(2, 1, FINE).await;
+    pass(20.0).await;
+    let mut start = with_measure("n7", "likes=count(like)").with_seeds(&["n0"]);
+    start.config.version = "9.0.0".into();
+    cluster.start("n7", start);
+    assert_eq!(failure_within(&cluster, "n7", 20).await, None);
+    assert!(cluster.agree(), "{:?}", cluster.all());
 }

@@ -254,14 +254,6 @@ impl View {
         self.members.iter().filter(|member| member.role == Role::Node)
     }
 
-    /// Returns true if a node, even a read-only one, runs a release before `0.minor`.
-    pub fn has_node_before(&self, minor: u32) -> bool {
-        self.nodes()
-            .chain(&self.read_only)
-            .filter_map(|node| minor_version(&node.version))
-            .any(|number| number < minor)
-    }
-
     /// The member of this name, if it is present.
     pub fn member(&self, id: &NodeId) -> Option<&Member> {
         self.members.binary_search_by(|member| member.id.cmp(id)).ok().map(|at| &self.members[at])
@@ -284,11 +276,6 @@ impl View {
     pub fn read_only(&self) -> &[Member] {
         &self.read_only
     }
-}
-
-/// Returns the number of a release, such as 5 for `0.5.1`; `None` for a version of another form.
-pub fn minor_version(version: &str) -> Option<u32> {
-    version.strip_prefix("0.")?.split_once('.')?.0.parse().ok()
 }
 
 /// Two members have the same name.

@@ -6,11 +6,10 @@
 //! Two schemas are compatible if every name that both have is defined alike. A name that only one of them has is no conflict, so a dimension or a
 //! measure can be added member by member.
 
-use crate::data::schema::{MAX_MEASURES, NARROW_DIMENSIONS, Schema};
+use crate::data::schema::{MAX_DIMENSIONS, MAX_MEASURES, Schema};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Releases up to 0.4.0 ignore a member with more names. Dimensions beyond these are compared only when a query names them.
-const MAX_NAMES: usize = NARROW_DIMENSIONS + MAX_MEASURES;
+const MAX_NAMES: usize = MAX_DIMENSIONS + MAX_MEASURES;
 const NAME_BYTES: usize = 8;
 
 /// Hashes of the names in a schema and of their definitions.
@@ -48,8 +47,7 @@ impl Schema {
 
 impl SchemaFingerprint {
     fn of(schema: &Schema) -> Self {
-        let dimensions = schema.dimensions_within(MAX_NAMES.saturating_sub(schema.measures().len()), &[]);
-        let dimensions = dimensions.iter().map(|name| (name.as_str(), name.clone()));
+        let dimensions = schema.dimensions().iter().map(|name| (name.as_str(), name.clone()));
         let measures = schema.measures().iter().map(|measure| (measure.name.as_str(), measure.to_string()));
         let mut all: Vec<(NameHash, String)> = dimensions
             .chain(measures)
@@ -114,7 +112,7 @@ fn hash(text: &str) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::schema::{MAX_DIMENSIONS, Measure};
+    use crate::data::schema::Measure;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -153,11 +151,11 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_schema_takes_768_bytes_and_more_names_are_refused() {
+    fn the_largest_schema_takes_1024_bytes_and_more_names_are_refused() {
         let dimensions: Vec<String> = (0..MAX_DIMENSIONS).map(|at| format!("d{at}")).collect();
         let measures = (0..MAX_MEASURES).map(|at| format!("m{at}=count()").parse().unwrap());
         let mut bytes = Schema::new(dimensions, measures.collect()).unwrap().fingerprint().to_bytes();
-        assert_eq!(bytes.len(), 768);
+        assert_eq!(bytes.len(), 1024);
         assert!(SchemaFingerprint::from_bytes(&bytes).is_some());
         bytes.extend([255; 8]);
         assert_eq!(SchemaFingerprint::from_bytes(&bytes), None);

@@ -5,8 +5,10 @@
 //!
 //! Regions share no gossip and no store. A member of one region calls the nodes of another with its own certificate.
 
+mod protocol;
 mod watcher;
 
+pub use protocol::{add_protocol, check_protocol};
 pub use watcher::{RegionContact, RegionWatcher};
 
 use crate::net::link::Connect;

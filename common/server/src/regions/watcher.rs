@@ -3,6 +3,7 @@
 //! Owns: polling their placement, checking that the settings of both regions fit together, and the connections to the nodes.
 //! Does not own: any other call to them.
 
+use super::check_protocol;
 use crate::log_throttle::LogThrottle;
 use crate::net::link::{AddressError, Connect, Link, LinkPool, cause_of};
 use parking_lot::Mutex;
@@ -86,7 +87,7 @@ impl RegionWatcher {
         self.view.subscribe()
     }
 
-    /// Returns the last reply; `None` if the region is unreachable, or its settings do not fit.
+    /// Returns the last reply; `None` if the region is unreachable, or its protocol or settings do not fit.
     pub fn contact(&self) -> Option<RegionContact> {
         self.state.lock().contact.filter(|contact| contact.at.elapsed() < REACHABLE_FOR)
     }
@@ -155,7 +156,9 @@ impl RegionWatcher {
         let mut client = AdminClient::new(self.quick_links.to(address).map_err(|error| error.to_string())?);
         let reply = timeout(POLL_TIMEOUT, client.placement(v1::PlacementRequest {})).await;
         let reply = reply.map_err(|_| format!("no answer within {POLL_TIMEOUT:?}"))?;
-        let reply = reply.map_err(|status| cause_of(&status))?.into_inner();
+        let reply = reply.map_err(|status| cause_of(&status))?;
+        check_protocol(reply.metadata(), self.name.as_str())?;
+        let reply = reply.into_inner();
         self.state.lock().accepted_since = Some(EventTime::from_unix_ms(reply.accepted_since_ms));
         let (view, replication) = self.check(&reply)?;
         if **self.view.borrow() != view {

@@ -21,6 +21,7 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
+use tidemark_server::regions::add_protocol;
 use tonic::{Request, Response, Status};
 
 const STATUS_WITHIN: Duration = Duration::from_secs(1);
@@ -175,10 +176,12 @@ impl v1::admin_server::Admin for Services {
         request: Request<v1::PlacementRequest>,
     ) -> Result<Response<v1::PlacementReply>, Status> {
         let routing = Arc::clone(&self.0.router.routing.borrow());
-        Ok(Response::new(v1::PlacementReply {
+        let mut reply = Response::new(v1::PlacementReply {
             store: self.0.history.identity().map(|store| store.to_string()).unwrap_or_default(),
             ..self.0.with_rules(routing.placement.to_wire(), &Caller::of(request.extensions()))
-        }))
+        });
+        add_protocol(reply.metadata_mut());
+        Ok(reply)
     }
 
     type WatchPlacementStream = BoxStream<'static, Result<v1::PlacementReply, Status>>;

@@ -236,10 +236,9 @@ impl From<&PeerError> for v1::Refusal {
 fn merge(one: v1::BlockAck, other: v1::BlockAck) -> v1::BlockAck {
     // A refusal precedes a count, and a final refusal precedes one that ends.
     let order = |ack: &v1::BlockAck| match &ack.refused {
-        Some(refused) if refused.retry_after_ms == 0 => (0, 0, 0),
-        Some(_) => (1, 0, 0),
-        // An owner of an earlier release rejects events by its own settings. The sender must not take them for accepted.
-        None => (2, ack.accepted, ack.duplicate),
+        Some(refused) if refused.retry_after_ms == 0 => (0, 0),
+        Some(_) => (1, 0),
+        None => (2, ack.duplicate),
     };
     if order(&other) < order(&one) { other } else { one }
 }
