@@ -8,6 +8,7 @@
 mod lists;
 mod narrow;
 mod own;
+mod placement;
 mod sources;
 
 pub use lists::SchemaLists;

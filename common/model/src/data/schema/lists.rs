@@ -22,7 +22,7 @@ pub struct SchemaLists {
     pub dimensions: Vec<String>,
     /// Default measures, or a list that replaces them.
     pub measures: Vec<Measure>,
-    /// True if the user has written `measures`. A list for 0.5.0 can equal today's defaults.
+    /// True if the user has written `measures`. The measures of imports are then the user's, even if the list equals the defaults.
     pub has_written_measures: bool,
     /// Further dimensions.
     pub added_dimensions: Vec<String>,
@@ -77,7 +77,7 @@ impl SchemaLists {
         Ok(schema.with_latest_defaults(&latest_defaults))
     }
 
-    /// Returns the listed names that mean defaults which 0.5.0 lacked. Those that the user has, too, leave the lists, so that the user's names
+    /// Returns the listed names that mean [latest defaults](Schema::is_latest_default). Those that the user has, too, leave the lists, so that the user's names
     /// keep their order.
     fn settle_latest_defaults(&mut self) -> Vec<String> {
         let mut defaults = Vec::new();
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_default_is_the_users_if_it_is_added_or_in_a_list_for_an_earlier_release() {
+    fn a_later_default_is_the_users_if_it_is_added_or_in_a_list_with_few_of_them() {
         let all = DEFAULT_DIMENSIONS.join(" ");
         for (listed, added, own) in [
             (all.as_str(), "plan", ""),
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_of_0_5_0_keep_all_their_columns_in_place() {
+    fn settings_without_the_latest_defaults_keep_all_their_columns_in_place() {
         let full = Vec::from_iter((0..34).map(|at| format!("d{at}"))).join(" ");
         let imports = "imported_views=sum(imported_views) imported_visitors=sum(imported_visitors)";
         for (dimensions, measures) in [
@@ -264,15 +264,15 @@ mod tests {
                 measures.split_whitespace().map(|line| line.parse().unwrap()).collect();
             let dimensions = [&defaults().dimensions[..30], &added_dimensions[..]].concat();
             let measures = [&defaults().measures[..16], &added_measures[..]].concat();
-            let released =
+            let without_latest =
                 Schema::new(dimensions.clone(), measures.clone()).unwrap().with_latest_defaults(&[]);
             for lists in [
                 SchemaLists { added_dimensions, added_measures, ..defaults() },
                 SchemaLists { dimensions, measures, has_written_measures: true, ..defaults() },
             ] {
                 let schema = lists.into_schema().unwrap();
-                assert_eq!(schema.own_defaults(), released.own_defaults());
-                for (now, before) in columns(&schema).into_iter().zip(columns(&released)) {
+                assert_eq!(schema.own_defaults(), without_latest.own_defaults());
+                for (now, before) in columns(&schema).into_iter().zip(columns(&without_latest)) {
                     assert_eq!(now[..before.len()], before);
                 }
             }

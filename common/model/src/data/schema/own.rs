@@ -1,4 +1,7 @@
-//! Default names that a user had chosen before they became defaults.
+//! Default names that settings can also use for dimensions of the user.
+//!
+//! The defaults are three groups, in this order. *Early* ones are always defaults. *Later* ones are the user's if settings add them, or name a few
+//! of them in a whole list. The *latest* of those are the user's unless a whole list has all of them, or writes `default.NAME`.
 //!
 //! Owns: telling them from the defaults, and the order of exported columns, which depends on that.
 //! Does not own: leaving their values to the user (edges).
@@ -6,23 +9,23 @@
 use super::{DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 
-/// Number of the default dimensions of 0.3.0. Their values have been filled since then, however settings name them.
-pub(super) const EARLY_DEFAULTS: usize = 20;
+/// Number of the early defaults. Edges fill their values, however settings name them.
+const EARLY_DEFAULTS: usize = 20;
 /// Number of later defaults that a list does not have by chance.
 const COPIED_FROM: usize = 6;
 /// Smaller sets that it does not have by chance either.
 const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdivision", "city", "reader"]];
-/// Default dimensions, values and measures that came with 0.5.0.
+/// Default dimensions, values and measures that exports have after the user's columns, and before the latest defaults.
 const APPENDED_COLUMNS: [&str; 6] =
     [LINK_URL, RECENT_STORY, "depth_gain", "depth_start", "depth_gains", "depth_views"];
-/// Default dimensions that came after 0.5.0.
+/// Default dimensions of the last group.
 pub const LATEST_DIMENSIONS: &[&str] = DEFAULT_DIMENSIONS.split_at(30).1;
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
 }
 
-/// Returns true if the author of a whole list of dimensions knew the defaults of 0.4.0, and so means them by their names.
+/// Returns true if a whole list of dimensions has so many later defaults that it means the defaults by these names.
 pub(super) fn knows_later_defaults(list: &[String]) -> bool {
     let names = list.iter().map(String::as_str);
     let later: Vec<&str> =
@@ -55,12 +58,12 @@ impl Schema {
         self
     }
 
-    /// Returns the user's dimensions whose names have become defaults after 0.3.0. They have only the values that senders give.
+    /// Returns the user's dimensions that have the names of later defaults. They have only the values that senders give.
     pub fn own_defaults(&self) -> &[String] {
         &self.own_defaults
     }
 
-    /// Returns true for a dimension or measure that this schema has as a default, and that 0.5.0 did not bring.
+    /// Returns true for one of [`LATEST_DIMENSIONS`] or a measure of imports, if this schema has it as a default.
     pub fn is_latest_default(&self, name: &str) -> bool {
         if IMPORT_MEASURES.contains(&name) {
             return self.measure(name).is_some() && !self.own_imports.iter().any(|own| own == name);
@@ -70,7 +73,7 @@ impl Schema {
             && !self.is_own_default(name)
     }
 
-    /// Lists the [latest defaults](Self::is_latest_default) for a message. Those of 0.5.0 lack the list, so all their names are the user's.
+    /// Lists the [latest defaults](Self::is_latest_default) for a message. In a message without the list, all these names are the user's.
     pub fn latest_defaults(&self) -> Vec<String> {
         let names = LATEST_DIMENSIONS.iter().copied().chain(IMPORT_MEASURES);
         names.filter(|name| self.is_latest_default(name)).map(str::to_owned).collect()
@@ -87,7 +90,7 @@ impl Schema {
         self
     }
 
-    /// Returns the sort key of a column of exported rows. The defaults of each release follow all earlier columns, which so keep their positions.
+    /// Returns the sort key of a column of exported rows. Appended and latest defaults come last, so that the user's columns keep their positions.
     pub fn column_rank(&self, name: &str) -> u8 {
         if self.is_latest_default(name) {
             return 2;
