@@ -27,7 +27,7 @@ use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
 use crate::upkeep::SettingsCache;
-use crate::upkeep::{BackgroundTasks, JobContexts, Rollback, TaskContext};
+use crate::upkeep::{BackgroundTasks, JobContexts, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -104,11 +104,8 @@ impl RunningParts {
         tokio::spawn(changes.run(storage.history.watch(), resources.routing.clone(), stop.clone()));
 
         let admission = Arc::new(Admission::new(config.in_flight_bytes, config.memory_budget_bytes));
-        let rollback = Rollback::new(&config, &storage.acceptance, &storage.history, &parts.clock);
-        rollback.watch(view.clone());
         let settings = Arc::new(SettingsCache::new(Arc::clone(&storage.history), parts.access.clone()));
-        let job_contexts =
-            JobContexts::new(&config, &storage.history, &parts.clock, rollback, Arc::clone(&settings));
+        let job_contexts = JobContexts::new(&config, &storage.history, &parts.clock, Arc::clone(&settings));
         let exchange = ExchangeParts {
             config: config.regions.clone(),
             retention: config.retention,
@@ -187,7 +184,6 @@ impl RunningParts {
             keep_params: config.keep_params.clone(),
             import_times: imported_days::time_rules(config),
             acceptance: storage.acceptance,
-            earlier_releases: storage.earlier_releases,
             orders: WaitingOrders::default(),
             clock: Arc::clone(clock),
             metrics: meter.clone(),

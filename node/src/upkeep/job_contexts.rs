@@ -1,6 +1,5 @@
 //! Contexts for the jobs of history, with the settings of a node.
 
-use super::Rollback;
 use super::SettingsCache;
 use crate::committed::history::NodeHistory;
 use crate::config::NodeConfig;
@@ -31,7 +30,6 @@ pub(crate) struct JobContexts {
     pub(super) merge_memory: Budget,
     rules: Arc<StoreRules>,
     settings: Arc<SettingsCache>,
-    pub(crate) rollback: Arc<Rollback>,
 }
 
 impl JobContexts {
@@ -39,7 +37,6 @@ impl JobContexts {
         config: &NodeConfig,
         history: &Arc<NodeHistory>,
         clock: &Arc<dyn Clock>,
-        rollback: Rollback,
         settings: Arc<SettingsCache>,
     ) -> Self {
         let rules = StoreRules {
@@ -60,7 +57,6 @@ impl JobContexts {
             merge_memory: Budget::new(merge_bytes),
             rules: Arc::new(rules),
             settings,
-            rollback: Arc::new(rollback),
         }
     }
 
@@ -88,7 +84,6 @@ impl JobContexts {
         let mut settings = rules.job_settings(self.shards, self.id.clone(), self.history.new_attempt());
         settings.merged_events = self.merged_events;
         settings.calendars = self.settings.known()?.settings.calendars(&settings.calendars);
-        settings.may_go_back = self.rollback.may_go_back();
         Some(JobContext::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))
     }
 }

@@ -11,7 +11,6 @@ mod maintenance;
 mod memory;
 mod merge;
 pub(crate) mod recall;
-mod rollback;
 mod settings;
 mod store_usage;
 mod verification;
@@ -29,7 +28,6 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use context::TaskContext;
 pub(crate) use job_contexts::JobContexts;
-pub(crate) use rollback::Rollback;
 pub(crate) use settings::SettingsCache;
 
 /// Timeout for a shard to count the blocks of the journal.

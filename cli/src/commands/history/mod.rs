@@ -27,7 +27,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::jobs::{JobContext, JobSettings};
-use tidemark_history::rules::{StoreRules, UpgradeTimes};
+use tidemark_history::rules::StoreRules;
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
 use tidemark_history::store::probe::{check_cluster, store_facts, stored_shards};
@@ -150,10 +150,8 @@ impl MaintenanceOptions {
         if is_given("site_old_events") || !cluster.site_old_events.is_empty() {
             rules.old_events = cluster.site_old_events.iter().cloned().collect();
         }
-        let may_go_back =
-            UpgradeTimes::read(&store, &catalog.current()).await?.may_go_back(SystemClock.now());
         let calendars = tidemark_history::settings::read(&store).await?.calendars(&rules.calendars);
-        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back, calendars })
+        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back: false, calendars })
     }
 }
 

@@ -10,10 +10,8 @@
 //! Invariant: agreed rules delete nothing that the rules of any of their nodes keep.
 
 mod losses;
-mod rollback;
 
 pub use losses::{Loss, LossKind, losses, losses_without_record};
-pub use rollback::UpgradeTimes;
 
 use crate::catalog::History;
 use crate::day::DayStart;
@@ -83,6 +81,7 @@ impl Default for StoreRules {
     }
 }
 
+/// Tags 10, 13 and 14 are reserved.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RulesMessage {
     #[prost(string, repeated, tag = "1")]
@@ -105,20 +104,12 @@ struct RulesMessage {
     /// Not set by version 0.4.0, which ignores it.
     #[prost(int64, optional, tag = "9")]
     recorded_at_ms: Option<i64>,
-    /// See [`UpgradeTimes`]. For 0.5.0 it is also the end of going back to 0.4.0.
-    #[prost(int64, optional, tag = "10")]
-    unscoped_until_ms: Option<i64>,
     /// Set by 0.5.0 if `dimensions` has only as many as 0.4.0 reads.
     #[prost(string, repeated, tag = "11")]
     all_dimensions: Vec<String>,
     /// Not set by version 0.4.0, whose edges fill every default name.
     #[prost(string, repeated, tag = "12")]
     own_defaults: Vec<String>,
-    /// See [`UpgradeTimes`], also for the next field.
-    #[prost(int64, optional, tag = "13")]
-    old_node_until_ms: Option<i64>,
-    #[prost(int64, optional, tag = "14")]
-    rollback_end_ms: Option<i64>,
     /// See [`Schema::latest_defaults`].
     #[prost(string, repeated, tag = "15")]
     latest_defaults: Vec<String>,
@@ -127,7 +118,6 @@ struct RulesMessage {
 struct RulesRecord {
     rules: StoreRules,
     recorded_at: Option<EventTime>,
-    upgrade: UpgradeTimes,
 }
 
 impl RulesRecord {
@@ -140,13 +130,8 @@ impl RulesRecord {
         let message: RulesMessage =
             record::decode(RecordKind::Rules, &bytes).map_err(|fault| fault.at(path))?;
         let recorded_at = message.recorded_at_ms.map(EventTime::from_unix_ms);
-        let upgrade = UpgradeTimes {
-            old_node_until: message.old_node_until_ms.map(EventTime::from_unix_ms),
-            rollback_end: message.rollback_end_ms.map(EventTime::from_unix_ms),
-            unscoped_until: message.unscoped_until_ms.map(EventTime::from_unix_ms),
-        };
         let invalid = || RecordFault::Invalid("a setting is unknown to this version".to_owned()).at(path);
-        Ok(Some(Self { rules: StoreRules::from_message(message).ok_or_else(invalid)?, recorded_at, upgrade }))
+        Ok(Some(Self { rules: StoreRules::from_message(message).ok_or_else(invalid)?, recorded_at }))
     }
 }
 
@@ -189,19 +174,8 @@ impl StoreRules {
     ///
     /// # Errors
     /// See [`StoreError`]. Retries are idempotent.
-    pub async fn record(
-        &self,
-        store: &Store,
-        node: &NodeId,
-        now: EventTime,
-        upgrade: UpgradeTimes,
-    ) -> Result<(), StoreError> {
-        let message = RulesMessage {
-            old_node_until_ms: upgrade.old_node_until.map(EventTime::as_unix_ms),
-            rollback_end_ms: upgrade.rollback_end.map(EventTime::as_unix_ms),
-            unscoped_until_ms: upgrade.unscoped_until.map(EventTime::as_unix_ms),
-            ..self.to_message(now)
-        };
+    pub async fn record(&self, store: &Store, node: &NodeId, now: EventTime) -> Result<(), StoreError> {
+        let message = self.to_message(now);
         store.put(&format!("{PREFIX}{node}"), record::encode(RecordKind::Rules, &message)).await
     }
 
@@ -468,8 +442,8 @@ mod tests {
         let long = StoreRules { calendars: calendars.clone(), ..rules(900, &[("a", OldEvents::Returning)]) };
         let short = StoreRules { calendars, dimension_values: 5, ..rules(40, &[]) };
         let [a, b] = ["a", "b"].map(|id| NodeId::new(id).unwrap());
-        long.record(&store, &a, EventTime::EPOCH, UpgradeTimes::NEVER).await.unwrap();
-        short.record(&store, &b, EventTime::EPOCH, UpgradeTimes::NEVER).await.unwrap();
+        long.record(&store, &a, EventTime::EPOCH).await.unwrap();
+        short.record(&store, &b, EventTime::EPOCH).await.unwrap();
         assert_eq!(StoreRules::read_node(&store, &b).await.unwrap(), Some(short));
         assert_eq!(StoreRules::read_current(&store).await.unwrap(), Some(long));
 
@@ -487,7 +461,7 @@ mod tests {
         let undated = RulesMessage { recorded_at_ms: None, ..dated.clone() };
         for earlier in [dated, undated] {
             let store = Store::of(Arc::new(InMemory::new()));
-            last.record(&store, &NodeId::new("z").unwrap(), now, UpgradeTimes::NEVER).await.unwrap();
+            last.record(&store, &NodeId::new("z").unwrap(), now).await.unwrap();
             store.put("rules/node-a", record::encode(RecordKind::Rules, &earlier)).await.unwrap();
             assert_eq!(StoreRules::read_current(&store).await.unwrap().as_ref(), Some(&last));
         }

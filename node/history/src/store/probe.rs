@@ -126,16 +126,12 @@ struct ClusterFacts {
     /// Random number of the last restore; 0 if there was none.
     #[prost(fixed64, tag = "3")]
     restore: u64,
-    /// True if 0.6.0 or a later release has created the store.
-    #[prost(bool, tag = "4")]
-    is_since_0_6: bool,
+    // Tag 4 is reserved.
 }
 
 /// Origin of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreFacts {
-    /// True if 0.6.0 or a later release has created the store.
-    pub(crate) is_since_0_6: bool,
     restore: u64,
 }
 
@@ -184,7 +180,7 @@ impl Retryable for ClusterError {
 /// # Errors
 /// [`ClusterError::Shards`] if the store belongs to a cluster with another shard count.
 pub async fn join_cluster(store: &Store, shards: ShardCount) -> Result<(), ClusterError> {
-    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true, restore: 0, is_since_0_6: true };
+    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true, restore: 0 };
     let path = ObjectPath::Cluster.to_string();
     match store.create(&path, record::encode(RecordKind::Cluster, &facts)).await? {
         CreateOutcome::Created => Ok(()),
@@ -223,7 +219,7 @@ pub async fn stored_shards(store: &Store) -> Result<Option<ShardCount>, ClusterE
 /// If the facts of the store's cluster cannot be read.
 pub async fn store_facts(store: &Store) -> Result<StoreFacts, ClusterError> {
     let facts = decode_facts(&store.get(&ObjectPath::Cluster.to_string()).await?)?;
-    Ok(StoreFacts { is_since_0_6: facts.is_since_0_6, restore: facts.restore })
+    Ok(StoreFacts { restore: facts.restore })
 }
 
 /// Returns the object `cluster` for a restored store. `unique` is a random number that no other restore uses.

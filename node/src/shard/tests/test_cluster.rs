@@ -182,7 +182,6 @@ impl TestCluster {
         self.rows(0, vec![batch(1_000 + u64::from(hours_ago), events.collect())]).await;
         let bucket = BucketStart::containing(EventTime::from_unix_ms(time_ms));
         let node = &self.nodes[0].context;
-        until(|| !node.job_contexts.rollback.may_go_back()).await;
         self.commit(bucket).await;
         compact(&node.job_contexts.get().unwrap(), DayStart::of(bucket)).await.unwrap().unwrap();
         node.history.publish().await;

@@ -7,14 +7,14 @@
 
 use crate::committed::history::NodeHistory;
 use crate::ingest::acceptance::Acceptance;
-use crate::upkeep::{Rollback, TaskContext};
+use crate::upkeep::TaskContext;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::rules::{
-    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, UpgradeTimes, current_nodes, decide_own_names,
-    losses, losses_without_record, renew_after_stop,
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, losses,
+    losses_without_record, renew_after_stop,
 };
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
@@ -36,9 +36,6 @@ pub(super) struct RulesKeeper {
     own: Arc<StoreRules>,
     /// Not set until the node has warned of its losses.
     record_at: Option<Instant>,
-    rollback: Arc<Rollback>,
-    /// Times at the last look.
-    upgrade: Option<UpgradeTimes>,
 }
 
 impl RulesKeeper {
@@ -52,16 +49,12 @@ impl RulesKeeper {
             shards: context.config.shards,
             own: Arc::clone(context.job_contexts.rules()),
             record_at: None,
-            rollback: Arc::clone(&context.job_contexts.rollback),
-            upgrade: None,
         }
     }
 
     /// Warns once of what this node's settings delete or hide, and records them when that is due. Returns true once it has warned.
     pub(super) async fn announce(&mut self) -> bool {
         let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return false };
-        // This comes before the record, which would hide that an earlier release has used the store last.
-        let Some(upgrade) = self.rollback.load().await else { return false };
         if self.record_at.is_none() {
             // After a start without the store, a presumption must not replace the recorded decision.
             let Ok(schema) = decide_own_names(self.history.store(), &self.own.schema).await else {
@@ -73,13 +66,9 @@ impl RulesKeeper {
                 warn(&loss);
             }
         }
-        let has_changed = self.upgrade.replace(upgrade) != Some(upgrade);
-        if has_changed && let Some(until) = upgrade.rollback_end.filter(|&end| self.clock.now() < end) {
-            tracing::info!(%until, "the store stays readable for 0.5.0");
-        }
-        if has_changed || self.record_at.is_none_or(|at| at <= Instant::now()) {
+        if self.record_at.is_none_or(|at| at <= Instant::now()) {
             // Retention must go on if this fails: the store may be full.
-            let pause = match self.record(upgrade).await {
+            let pause = match self.record().await {
                 Ok(()) => RECORD_EVERY,
                 Err(error) => {
                     tracing::debug!(%error, "cannot record the rules; retrying later");
@@ -91,9 +80,9 @@ impl RulesKeeper {
         true
     }
 
-    async fn record(&self, upgrade: UpgradeTimes) -> Result<(), StoreError> {
+    async fn record(&self) -> Result<(), StoreError> {
         renew_after_stop(self.history.store(), &self.id, self.clock.now()).await?;
-        self.own.record(self.history.store(), &self.id, self.clock.now(), upgrade).await
+        self.own.record(self.history.store(), &self.id, self.clock.now()).await
     }
 
     /// Withdraws the rules of this node's earlier names. If a member has such a name, the data folder is a copy, and the rules are that member's.
