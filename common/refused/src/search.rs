@@ -56,7 +56,7 @@ pub(crate) struct Search<'a> {
     max_events: usize,
     max_bytes: usize,
     bytes: usize,
-    /// Ids of the copies that were found, or whose events count now, each with its site. Earlier releases recorded only the id.
+    /// Ids of the copies that were found, or whose events count now, each with its site. A file can also have the id alone.
     seen: BTreeSet<Bytes>,
     left_out: LeftOut,
     reply: v1::ListRefusedReply,
@@ -89,7 +89,7 @@ impl<'a> Search<'a> {
         self.seen.extend(record.counted.iter().cloned());
         self.reply.counted.extend(record.counted);
         for mut event in record.events.into_iter().rev() {
-            // Files and nodes of earlier releases have such copies under a site.
+            // A file can have such copies under a site.
             disown(&mut event.site, event.reason);
             let is_wanted =
                 event.refused_at_ms >= self.request.since_ms && self.matches(&event.site, event.reason);

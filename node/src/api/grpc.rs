@@ -16,7 +16,6 @@ mod reads;
 mod schema_mismatch;
 mod settings;
 
-use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::notes::NoteService;
 use crate::committed::history::NodeHistory;
@@ -74,8 +73,6 @@ pub(crate) struct Inner {
     pub(crate) import_times: TimeRules,
     pub(crate) keep_params: KeepParams,
     pub(crate) acceptance: Arc<Acceptance>,
-    /// Releases that may have counted batches before the upgrade.
-    pub(crate) earlier_releases: EarlierReleases,
     pub(crate) orders: WaitingOrders,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: NodeMeter,

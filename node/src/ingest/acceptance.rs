@@ -24,8 +24,6 @@ use tidemark_server::work;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// Minor version of the first release whose nodes vote on orders.
-pub(crate) const VOTES_SINCE: u32 = 6;
 const FILE: &str = "acceptance-rules";
 /// Timeout of an exchange, and the pause before a failed one is repeated.
 const EXCHANGE_WITHIN: Duration = Duration::from_secs(2);
@@ -40,7 +38,6 @@ pub(crate) struct Acceptance {
     data: PathBuf,
     history: watch::Sender<Arc<RuleHistory>>,
     scopes: watch::Sender<Arc<ScopeHistory>>,
-    keep_rollback: Duration,
     /// True once this run has tried an exchange with other nodes.
     has_met_peers: watch::Sender<bool>,
 }
@@ -61,10 +58,9 @@ impl Acceptance {
         let mut scopes = ScopeHistory::default();
         if let Some(stored) = &stored.scopes {
             scopes.merge(stored);
-            scopes.note_start(now);
         } else if was_used {
-            // A release up to 0.4.0 has used the folder last.
-            scopes.postpone(now.plus(config.keep_rollback));
+            // The journal of a folder without scopes has identities as they were sent.
+            scopes.postpone(now);
         }
         if was_used && stored.scopes.is_none_or(|scopes| scopes.unvoted_until_ms.is_none()) {
             scopes.note_unvoted(now);
@@ -75,16 +71,10 @@ impl Acceptance {
             data: config.data.clone(),
             history,
             scopes: watch::Sender::new(Arc::new(scopes)),
-            keep_rollback: config.keep_rollback,
             has_met_peers: watch::Sender::new(false),
         };
         acceptance.save();
         acceptance
-    }
-
-    /// Returns true if the data folder has the file. Releases up to 0.3.0 did not write it.
-    pub(crate) fn is_recorded(data: &Path) -> bool {
-        data.join(FILE).exists()
     }
 
     pub(crate) fn former_ids(&self) -> MutexGuard<'_, Vec<NodeId>> {
@@ -131,44 +121,23 @@ impl Acceptance {
             self.change(|history| history.add_peer(peer, &theirs.rules, now));
         }
         if let Some(theirs) = &theirs.scopes {
-            self.change_scopes(now, |scopes| scopes.merge(theirs));
+            self.change_scopes(|scopes| scopes.merge(theirs));
         }
         self.has_met_peers.send_replace(true);
     }
 
     /// Adds the moment from which another region scopes identities. A retry may go there.
-    pub(crate) fn add_region(&self, scoped_from_ms: Option<i64>, now: EventTime) {
-        match scoped_from_ms {
-            Some(ms) => self.change_scopes(now, |scopes| scopes.postpone(EventTime::from_unix_ms(ms))),
-            None => self.note_earlier_release(now),
-        }
+    pub(crate) fn add_region(&self, scoped_from_ms: i64) {
+        self.change_scopes(|scopes| scopes.postpone(EventTime::from_unix_ms(scoped_from_ms)));
     }
 
     /// Notes that a token for these sites sends blocks.
     pub(crate) fn note_sender(&self, sites: &SiteSet, now: EventTime) {
-        self.change_scopes(now, |scopes| scopes.note_sender(sites, now));
+        self.change_scopes(|scopes| scopes.note_sender(sites, now));
     }
 
-    /// Notes that the store has identities of a release up to 0.4.0, from before `until`. New data folders do not tell that.
-    pub(crate) fn note_upgraded_store(&self, until: Option<EventTime>, now: EventTime) {
-        let until = until.unwrap_or(now).min(now);
-        self.change_scopes(now, |scopes| scopes.scoped_from_ms() == 0 && scopes.note_mixed(until));
-    }
-
-    fn note_earlier_release(&self, now: EventTime) {
-        self.change_scopes(now, |scopes| scopes.note_earlier_release(now.plus(self.keep_rollback)));
-    }
-
-    fn change_scopes(&self, now: EventTime, change: impl FnOnce(&mut ScopeHistory) -> bool) {
-        self.scopes.send_if_modified(|scopes| {
-            let scopes = Arc::make_mut(scopes);
-            let was_scoping = !scopes.is_before_switch(now);
-            let has_changed = change(scopes);
-            if was_scoping && scopes.is_before_switch(now) {
-                scopes.note_mixed(now);
-            }
-            has_changed
-        });
+    fn change_scopes(&self, change: impl FnOnce(&mut ScopeHistory) -> bool) {
+        self.scopes.send_if_modified(|scopes| change(Arc::make_mut(scopes)));
     }
 
     fn change(&self, change: impl FnOnce(&mut RuleHistory)) {
@@ -202,14 +171,8 @@ impl Acceptance {
             // Calls may have changed them before this task began.
             scope_changes.mark_changed();
         }
-        let mut had_unvoting_node = false;
         loop {
             let view = Arc::clone(&views.borrow_and_update());
-            // The view itself tells of such a node while it runs.
-            if view.has_node_before(VOTES_SINCE) != had_unvoting_node {
-                had_unvoting_node = !had_unvoting_node;
-                self.change_scopes(clock.now(), |scopes| scopes.note_unvoted(clock.now()));
-            }
             self.change(|history| history.retain_peers(|peer| view.member(peer).is_some(), clock.now()));
             exchanged.retain(|id, incarnation| {
                 view.member(id).is_some_and(|node| node.incarnation == *incarnation)

@@ -4,7 +4,6 @@
 //! Does not own: the journal (`tidemark-journal`), history (`crate::committed::history`).
 
 use super::{NodeParts, StartError};
-use crate::api::grpc::ingest::earlier_releases::EarlierReleases;
 use crate::committed::history::{HistoryParts, NodeHistory};
 use crate::config::NodeConfig;
 use crate::ingest::acceptance::Acceptance;
@@ -38,7 +37,6 @@ pub(super) struct Storage {
     pub(super) journal: Journal,
     pub(super) acceptance: Arc<Acceptance>,
     pub(super) completeness: Arc<Completeness>,
-    pub(super) earlier_releases: EarlierReleases,
     pub(super) refused: Option<Arc<Keeper>>,
     pub(super) history: Arc<NodeHistory>,
     /// History outlives the services: closed buckets are flushed after the last stream has ended.
@@ -54,7 +52,6 @@ impl Storage {
         let meter = parts.metrics.of_node(&config.id);
         // This comes before the journal is created: a folder with a journal was used by a node.
         let was_used = config.data.join("journal").exists();
-        let earlier_releases = EarlierReleases::of(&config.data, was_used, parts.clock.now())?;
         let known_store = KnownStoreFile::open(config.data.clone(), was_used, config.forget_store)?;
         let (refused, (journal, recovered)) = match parts.journal.take() {
             // A simulation has no files for refused events.
@@ -82,17 +79,7 @@ impl Storage {
             &history_stop,
         );
         let history = Arc::new(history.await?);
-        Ok(Self {
-            journal,
-            acceptance,
-            completeness,
-            earlier_releases,
-            refused,
-            history,
-            history_stop,
-            meter,
-            is_new,
-        })
+        Ok(Self { journal, acceptance, completeness, refused, history, history_stop, meter, is_new })
     }
 
     /// Waits for the store, and joins the cluster.

@@ -84,7 +84,7 @@ async fn commit(cluster: &Cluster, clock: &TestClock) {
     cluster.until_committed().await;
 }
 
-/// Restarts the first node. A folder without scopes is that of 0.4.0.
+/// Restarts the first node with these scopes in its folder.
 async fn restart_with_scopes(cluster: &mut Cluster, scopes: Option<v1::IdentityScopes>) {
     cluster.stop_node(0).await;
     let file = cluster.folder.path().join("n0/acceptance-rules");
@@ -95,7 +95,7 @@ async fn restart_with_scopes(cluster: &mut Cluster, scopes: Option<v1::IdentityS
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_counts_once_after_a_node_has_joined_with_an_old_folder() {
+async fn a_retry_counts_once_after_a_node_has_joined_with_a_folder_without_scopes() {
     let clock = noon();
     let mut cluster = Cluster::start(2, SHARDS, clock.clone(), quick).await;
     let body = to_json(&events(A, clock.now().as_unix_ms()));
@@ -108,20 +108,18 @@ async fn a_retry_counts_once_after_a_node_has_joined_with_an_old_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_retry_counts_once_after_an_earlier_release_has_run_beyond_the_moment() {
+async fn a_retry_of_unscoped_blocks_in_a_journal_without_scopes_counts_once() {
     let clock = noon();
     let mut cluster = Cluster::start(1, SHARDS, clock.clone(), quick).await;
     let sent = events(A, clock.now().as_unix_ms());
     send_blocks(&cluster.url(0), blocks_with(sent.clone(), 1, clock.now(), SHARDS)).await;
-    let scoped_from_ms = clock.now().minus(400 * DAY).as_unix_ms();
-    restart_with_scopes(&mut cluster, Some(v1::IdentityScopes { scoped_from_ms, ..Default::default() }))
-        .await;
+    restart_with_scopes(&mut cluster, None).await;
     assert_eq!(post(&cluster, &numbered(PRODUCER, 1), &to_json(&sent)).await, REPEATED);
     assert_eq!(views(&cluster, A).await, PAGES);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_post_counts_once_with_a_new_folder_on_the_store_of_an_earlier_release() {
+async fn an_old_post_counts_once_with_a_new_folder_on_a_store_with_unscoped_identities() {
     let clock = noon();
     let mut cluster = Cluster::start(1, SHARDS, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
@@ -168,21 +166,23 @@ async fn sites_without_tokens_share_no_number_key_or_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn retries_count_once_before_and_after_an_upgraded_cluster_begins_to_scope() {
+async fn retries_count_once_before_and_after_the_stored_moment_from_which_identities_are_scoped() {
     let clock = noon();
     let mut cluster = Cluster::start(2, SHARDS, clock.clone(), quick).await;
-    // Only one folder is of an earlier release. The other node must learn of it.
-    restart_with_scopes(&mut cluster, None).await;
+    // Only one folder has the moment. The other node must learn of it.
+    let scoped_from_ms = clock.now().plus(DAY).as_unix_ms();
+    restart_with_scopes(&mut cluster, Some(v1::IdentityScopes { scoped_from_ms, ..Default::default() }))
+        .await;
     let other = cluster.folder.path().join("n1/acceptance-rules");
     cluster
-        .until("the other node knows of the upgrade", |_| {
+        .until("the other node knows the moment", |_| {
             v1::NodeRules::decode(&*std::fs::read(&other).unwrap()).unwrap().scopes.unwrap().scoped_from_ms
                 > 0
         })
         .await;
     advance(&clock, DAY - Duration::from_secs(1));
 
-    // The bucket of these events stays open beyond the moment. An earlier release makes the same blocks as a producer.
+    // The bucket of these events stays open beyond the moment. A producer for all sites makes unscoped blocks.
     let sent = events(A, clock.now().plus(MINUTE).as_unix_ms());
     let earlier = |seq| blocks_with(sent.clone(), seq, clock.now(), SHARDS);
     let body = to_json(&sent);

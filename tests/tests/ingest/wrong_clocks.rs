@@ -97,7 +97,7 @@ async fn a_bucket_that_an_older_version_opened_years_ahead_is_committed_soon_and
     for block in &mut blocks {
         block.sealed_at_ms = now.as_unix_ms();
     }
-    // Blocks that a node of an older version forwards, and that its journal contains.
+    // A journal can contain blocks whose times no node has checked.
     let writers = v1::Writers { nodes: vec![NodeId::new("n0").unwrap().key()], again: false };
     let request = v1::ApplyRequest { shard_count: SHARDS, writers: vec![writers; blocks.len()], blocks };
     let mut member = ClusterClient::connect(cluster.url(0)).await.unwrap();

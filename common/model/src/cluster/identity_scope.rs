@@ -25,7 +25,7 @@ pub type SiteSet = BTreeSet<String>;
 /// Namespace of identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdentityScope {
-    /// Identities stay as they were sent: those of releases up to 0.4.0, and of blocks whose sender may write all sites.
+    /// Identities stay as they were sent: those of blocks whose sender may write all sites, and all from before a cluster began to scope them.
     Unscoped,
     /// Hash of the sites that the identities belong to.
     Sites(u128),

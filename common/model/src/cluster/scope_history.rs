@@ -1,10 +1,11 @@
 //! Scopes under which the cluster may have stored the first attempt of a batch or block.
 //!
-//! Owns: the moment from which an upgraded cluster scopes identities, and the sites of the tokens that have sent blocks.
+//! Owns: the moment from which a cluster scopes identities, and the sites of the tokens that have sent blocks.
 //! Does not own: scopes (`identity_scope`), exchanging and storing this history, looking for blocks (`tidemark-node`).
 //!
-//! Releases up to 0.4.0 recognise only unscoped identities. So identities stay unscoped for a while after an upgrade from them, and
-//! while a retry may still reach a region that runs one.
+//! A data folder can have blocks with unscoped identities, and a spool can still hold the same blocks. The folder then tells the moment from
+//! which identities are scoped. A stored moment holds even if it is still to come: the other regions have it too, and a block that reaches two
+//! regions counts once only if both give it the same identity.
 //!
 //! Invariant: the moment only grows, so nodes that have exchanged their histories agree on it.
 
@@ -15,8 +16,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_proto::v1;
 
-/// Step by which the moment moves while a node of an earlier release runs. That node must be noted more often.
-pub const POSTPONE_BY: Duration = Duration::from_secs(120);
 /// Time after the moment for which earlier seal times stay unscoped, so that concurrent attempts agree. It ends, because senders choose seal times.
 const GRACE: Duration = Duration::from_secs(600);
 /// Number of sets of sites. Only operators make tokens. Beyond it, those that were used least recently are dropped.
@@ -27,11 +26,9 @@ const USE_PRECISION: Duration = Duration::from_secs(86_400);
 /// Scopes that one node knows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScopeHistory {
-    /// `None` if the cluster never had a node of an earlier release.
+    /// `None` if identities were always scoped.
     scoped_from: Option<EventTime>,
-    /// Time up to which identities may have been stored in either form, whatever the moment says.
-    mixed_until: Option<EventTime>,
-    /// Time up to which a node of a release up to 0.5.0 has run. Those store orders without a vote.
+    /// Time up to which orders may be stored without a vote.
     unvoted_until: Option<EventTime>,
     /// Sites of the tokens that have sent blocks, with their last use.
     senders: BTreeMap<SiteSet, EventTime>,
@@ -48,16 +45,12 @@ impl ScopeHistory {
             scoped_from_ms: self.scoped_from_ms(),
             senders: senders.collect(),
             unvoted_until_ms: Some(self.unvoted_until.map_or(0, EventTime::as_unix_ms)),
-            mixed_until_ms: self.mixed_until.map_or(0, EventTime::as_unix_ms),
         }
     }
 
     /// Adds the output of [`to_wire`](Self::to_wire). Returns true if the history has changed.
     pub fn merge(&mut self, wire: &v1::IdentityScopes) -> bool {
         let mut has_changed = self.postpone(EventTime::from_unix_ms(wire.scoped_from_ms));
-        if wire.mixed_until_ms > 0 {
-            has_changed |= self.note_mixed(EventTime::from_unix_ms(wire.mixed_until_ms));
-        }
         if let Some(ms @ 1..) = wire.unvoted_until_ms {
             has_changed |= self.note_unvoted(EventTime::from_unix_ms(ms));
         }
@@ -73,31 +66,11 @@ impl ScopeHistory {
         self.scoped_from.map_or(0, EventTime::as_unix_ms)
     }
 
-    /// Returns true if the moment is still to come.
-    pub fn is_before_switch(&self, now: EventTime) -> bool {
-        self.scoped_from.is_some_and(|from| now < from)
-    }
-
     /// Leaves identities unscoped until `time` at least. Returns true if the history has changed.
     pub fn postpone(&mut self, time: EventTime) -> bool {
         let is_later = time.as_unix_ms() > self.scoped_from_ms();
         if is_later {
             self.scoped_from = Some(time);
-        }
-        is_later
-    }
-
-    /// Notes that a node of an earlier release runs, and may come back until `rollback_end`. Returns true if the history has changed.
-    pub fn note_earlier_release(&mut self, rollback_end: EventTime) -> bool {
-        let needed = rollback_end.plus(POSTPONE_BY);
-        self.scoped_from < Some(needed) && self.postpone(needed.plus(POSTPONE_BY))
-    }
-
-    /// Notes that identities may have been stored in either form until `time`. Returns true if the history has changed.
-    pub fn note_mixed(&mut self, time: EventTime) -> bool {
-        let is_later = self.mixed_until < Some(time);
-        if is_later {
-            self.mixed_until = Some(time);
         }
         is_later
     }
@@ -109,26 +82,9 @@ impl ScopeHistory {
         is_later
     }
 
-    /// Returns the last time at which a node of a release up to 0.5.0 is known to have run.
-    pub const fn unvoted_until(&self) -> Option<EventTime> {
-        self.unvoted_until
-    }
-
     /// Returns true if an order may have been stored without a vote at `time` or later.
     pub fn has_unvoted_since(&self, time: EventTime) -> bool {
         self.unvoted_until >= Some(time)
-    }
-
-    /// Notes the start of a node. At the first one after the moment, 0.3.0 or 0.1.0 may have run until now: they leave the history as it is.
-    pub fn note_start(&mut self, now: EventTime) {
-        if !self.is_before_switch(now) && self.mixed_until < self.scoped_from {
-            self.note_mixed(now);
-        }
-    }
-
-    /// Returns true if the moment does not tell the identity of a first attempt that was sealed at `sealed_since` or later.
-    pub fn may_be_mixed(&self, sealed_since: EventTime) -> bool {
-        self.mixed_until.is_some_and(|until| sealed_since <= until.plus(MAX_AHEAD))
     }
 
     /// Notes that a token for these sites sends blocks. Returns true if the history has changed.
@@ -162,11 +118,10 @@ impl ScopeHistory {
         self.scoped_from.is_some_and(|from| now < from || sealed_at < from && now < from.plus(GRACE))
     }
 
-    /// Returns true if the moment may lie between `now` and a first attempt that was sealed at `sealed_since` or later.
-    pub fn may_have_switched(&self, sealed_since: EventTime, now: EventTime) -> bool {
+    /// Returns true if a first attempt that was sealed at `sealed_since` or later may have an unscoped identity.
+    pub fn may_be_unscoped(&self, sealed_since: EventTime) -> bool {
         // Clocks of senders and of other nodes may be ahead.
-        self.scoped_from
-            .is_some_and(|from| sealed_since <= from.plus(MAX_AHEAD) && from <= now.plus(MAX_AHEAD))
+        self.scoped_from.is_some_and(|from| sealed_since <= from.plus(MAX_AHEAD))
     }
 }
 
@@ -179,39 +134,22 @@ mod tests {
     }
 
     #[test]
-    fn identities_are_scoped_once_no_earlier_release_can_get_a_retry() {
+    fn identities_are_scoped_from_the_latest_moment_that_a_node_knows() {
         let mut history = ScopeHistory::default();
-        assert!(
-            !history.stays_unscoped(minute(0), minute(0)) && !history.may_have_switched(minute(0), minute(9))
-        );
-        assert!(history.note_earlier_release(minute(96)) && !history.note_earlier_release(minute(97)));
-        assert!(history.is_before_switch(minute(99)) && !history.is_before_switch(minute(100)));
+        assert!(!history.stays_unscoped(minute(0), minute(0)) && !history.may_be_unscoped(minute(0)));
+        assert!(history.postpone(minute(100)) && !history.postpone(minute(97)));
         let mut peer = ScopeHistory::default();
         assert!(peer.merge(&history.to_wire()) && !history.merge(&peer.to_wire()));
         for (sealed, now, expected) in [
-            (50, 50, (true, false)),
+            (50, 50, (true, true)),
             (99, 109, (true, true)),
             (99, 110, (false, true)),
             (101, 101, (false, true)),
             (102, 102, (false, false)),
         ] {
             let (sealed, now) = (minute(sealed), minute(now));
-            assert_eq!((peer.stays_unscoped(sealed, now), peer.may_have_switched(sealed, now)), expected);
+            assert_eq!((peer.stays_unscoped(sealed, now), peer.may_be_unscoped(sealed)), expected);
         }
-    }
-
-    #[test]
-    fn only_the_first_start_after_the_moment_may_follow_an_earlier_release() {
-        let mut history = ScopeHistory::default();
-        history.note_start(minute(0));
-        history.postpone(minute(100));
-        history.note_start(minute(99));
-        assert!(!history.may_be_mixed(minute(0)));
-        history.note_start(minute(200));
-        let mut restarted = ScopeHistory::default();
-        restarted.merge(&history.to_wire());
-        restarted.note_start(minute(300));
-        assert!(restarted.may_be_mixed(minute(201)) && !restarted.may_be_mixed(minute(202)));
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl Post {
         let mut post = Self { producer, seq: message.offset, sealed_at: message.time, body };
         if let Some(payload) = envelope_payload(&post.body) {
             post.body = payload.into();
-            // Releases up to 0.4.0 have used the partition's identity for the receipt of the rejected envelope.
+            // A store can have a receipt of the rejected envelope under the partition's identity, and has counted payloads under this one.
             post.producer = producer.child(b"payload");
         }
         post.seal_after_events(now);

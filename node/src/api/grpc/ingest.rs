@@ -6,7 +6,6 @@
 mod block_scope;
 mod blocks;
 mod earlier_limits;
-pub(crate) mod earlier_releases;
 mod future_events;
 mod identities;
 pub(crate) mod orders;

@@ -494,7 +494,7 @@ fn adopt_names<C: Default>(
     }
 }
 
-/// Removes columns with a name that is too long, which earlier versions allowed, or with the name of an earlier one.
+/// Removes columns with a name that is too long, which stored blocks can have, or with the name of an earlier column.
 fn remove_unusable(columns: &mut NamedColumns<'_>) {
     columns.retain(|column| column.name.len() <= MAX_NAME_BYTES);
     for at in (1..columns.len()).rev() {

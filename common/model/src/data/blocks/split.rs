@@ -12,15 +12,15 @@
 
 mod block_builder;
 mod divide;
-mod earlier;
 mod first_attempt;
 mod hot_urls;
 mod names;
+mod other_rules;
 mod reader;
 
 pub use divide::{divide_block, group_by_names};
-pub use earlier::{KnownBlockSizes, choose_split, split_as};
 pub use first_attempt::{KnownParts, ReceivedBatch};
+pub use other_rules::{KnownBlockSizes, choose_split};
 pub use reader::SplitRules;
 
 use crate::data::blocks::block::{MAX_BLOCK_EVENTS, ProducerId};
@@ -93,16 +93,6 @@ pub fn split_encoded(
     ReceivedBatch { batch, clock: ReceiverClock::default(), now }.split(rules)
 }
 
-fn split_encoded_by(
-    url_rule: UrlRule,
-    received: ReceivedBatch<'_>,
-    rules: &SplitRules<'_>,
-) -> Result<SplitBatch, BatchError> {
-    let EncodedBatch { producer, seq, sealed_at_ms, events } = received.batch;
-    let header = BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms, clock: received.clock };
-    split_events(header, events, HotKeySplitting::default(), url_rule, rules, received.now)
-}
-
 /// Same as [`split`], with other thresholds for hot URLs than the default. Only for tests, so that small batches have salted pages.
 ///
 /// # Errors
@@ -116,7 +106,7 @@ pub fn split_with(
     let v1::EventBatch { producer, seq, sealed_at_ms, events } = batch;
     let header =
         BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms, clock: ReceiverClock::default() };
-    split_events(header, events, splitting, canonical::url, rules, now)
+    split_events(header, events, splitting, rules, now)
 }
 
 /// Returns the columns of a block with these events, whose URLs stay as they are; `None` if one is invalid.
@@ -149,7 +139,6 @@ fn split_events(
     header: BatchHeader<'_>,
     events: &[impl AsEventRef],
     splitting: HotKeySplitting,
-    url_rule: UrlRule,
     rules: &SplitRules<'_>,
     now: EventTime,
 ) -> Result<SplitBatch, BatchError> {
@@ -168,10 +157,10 @@ fn split_events(
     rules.times.check_seal_time(sealed_at, now).map_err(BatchError::SealTime)?;
 
     let reserved = rules.schema.map(Schema::dimensions).unwrap_or_default();
-    let mut reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len(), reserved);
+    let mut reader = BatchReader::new(rules, canonical::url, sealed_at, header.clock, events.len(), reserved);
     reader.read_all(events);
     if let Some(reserved) = reader.fewer_reserved_dimensions() {
-        reader = BatchReader::new(rules, url_rule, sealed_at, header.clock, events.len(), &reserved);
+        reader = BatchReader::new(rules, canonical::url, sealed_at, header.clock, events.len(), &reserved);
         reader.read_all(events);
     }
     reader.salt_hot_urls(splitting, events.len());

@@ -7,22 +7,21 @@
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
 //! are removed. So is the query, except for the parameters that the configuration names, in their original order.
 //!
-//! The shard of an event follows from its URL, and a batch that is sent again must have the same blocks. So a change of these rules needs the
-//! previous ones for batches from before the upgrade, as the module `earlier` has them.
+//! The shard of an event follows from its URL, and a batch that is sent again must have the same blocks. So a change of these rules makes a
+//! repeated batch of rows count twice. Stored events keep their names, and queries find them through `stored_names`.
 
-mod earlier;
 mod plain;
 mod session;
 mod site;
 pub(crate) mod spelling;
+mod stored_names;
 
-pub use earlier::EarlierRelease;
-pub(crate) use earlier::names_of;
 pub use plain::PlainAddress;
 pub use session::without_sessions;
 pub use site::{
     MAX_SITE_BYTES, has_site, is_same_site, site, site_name, site_spelling, site_spellings, spellings_in,
 };
+pub(crate) use stored_names::names_of;
 
 use crate::data::web::enrich::{LinkTags, Sources};
 use plain::is_plain_path;
@@ -88,8 +87,7 @@ impl KeepParams {
         Self { sources, ..self }
     }
 
-    /// Returns rules that put events under their site as it is spelled, like earlier releases. A batch that such a release has split gets the same
-    /// blocks again.
+    /// Returns rules that put events under their site as it is spelled, which stored blocks can have.
     #[must_use]
     pub fn with_sites_as_spelled(&self) -> Self {
         Self { has_spelled_sites: true, ..self.clone() }
@@ -98,19 +96,6 @@ impl KeepParams {
     /// Returns the site that blocks have for an event.
     pub(crate) fn site<'a>(&self, raw: &'a str) -> Result<Cow<'a, str>, Reason> {
         if self.has_spelled_sites { site_spelling(raw) } else { site(raw) }
-    }
-
-    /// Returns the hash of the page without a name that releases up to 0.4.0 made of an address like `capacitor://example.com`. Nodes refused its
-    /// block. `None` for all other URLs.
-    pub fn earlier_empty_page(&self, site: &[u8], raw: &[u8]) -> Option<u64> {
-        if raw.starts_with(b"/") || raw.starts_with(b"https://") || raw.starts_with(b"http://") {
-            return None;
-        }
-        let site = self.site(std::str::from_utf8(site).ok()?).ok()?;
-        let raw = std::str::from_utf8(raw).ok()?;
-        let was_empty = url(&site, raw, self).ok()?.url == "/"
-            && parse(&site, &without_html(raw)).ok()?.path().is_empty();
-        was_empty.then(|| crate::data::blocks::sharding::page_hash(&site, ""))
     }
 
     /// Returns the table of sources.

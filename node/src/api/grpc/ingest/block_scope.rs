@@ -67,7 +67,7 @@ impl BlockScope {
         if !stays_unscoped {
             candidates.own.producer = self.stored(given.producer);
         }
-        let lookup = if is_limited && history.may_have_switched(sealed_at, now) {
+        let lookup = if is_limited && history.may_be_unscoped(sealed_at) {
             Lookup::AllOwners
         } else if may_be_retry && history.has_senders() {
             Lookup::AvailableOwners

@@ -104,7 +104,7 @@ impl BlockSender {
     ) -> Result<(), Status> {
         let mut groups = std::pin::pin!(groups);
         let slots = Arc::new(Semaphore::new(GROUPS_PER_STREAM));
-        // Only the identities of such a sender depend on the releases of the other nodes.
+        // Only the identities of such a sender depend on the scopes that other nodes know.
         if self.caller.only_sites().is_some() {
             self.inner.acceptance.until_peers_are_met(&self.inner.view).await;
         }

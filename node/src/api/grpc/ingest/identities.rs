@@ -25,12 +25,12 @@ use tonic::Status;
 /// Time for which a block waits for an answer that it can do without.
 pub(super) const OPTIONAL_LOOKUP: Duration = Duration::from_secs(1);
 
-/// Sources that are asked for an identity, in addition to recent commits.
+/// Sources that are asked for an identity, in addition to commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lookup {
-    /// None, so the lookup makes no call.
+    /// None, so the lookup calls no node.
     Commits,
-    /// Owners that answer. This is for a change of the token and for going back, which are too rare to refuse all senders during an outage.
+    /// Owners that answer. This is for a change of the token, which is too rare to refuse all senders during an outage.
     AvailableOwners,
     /// All owners. The block is refused unless they answer.
     AllOwners,
@@ -63,7 +63,12 @@ impl Inner {
             let loading =
                 tokio::time::timeout(self.router.timeout, self.history.load_day(DayStart::of(bucket)));
             let loaded = loading.await.ok().and_then(Result::ok).filter(|committed| committed.is_loaded());
-            let committed = loaded.ok_or_else(|| unchecked("the store does not answer"))?;
+            let committed = match loaded {
+                Some(committed) => committed,
+                // Nothing suggests another identity, so old events need not wait for the store.
+                None if lookup == Lookup::Commits => break,
+                None => return Err(unchecked("the store does not answer")),
+            };
             known.extend(block.others.iter().filter(|&&id| committed.covers(bucket, id) == Ok(true)));
         }
         let mut chosen = Vec::with_capacity(blocks.len());

@@ -6,7 +6,6 @@
 use super::identities::{Lookup, unchecked};
 use super::votes::{Contests, Votes};
 use super::{BLOCKS_AT_A_TIME, Inner};
-use crate::ingest::acceptance::VOTES_SINCE;
 use crate::ingest::admission::Permit;
 use crate::ingest::refusal::{empty_ack, refuse};
 use crate::replication::router::AdmittedBlock;
@@ -20,7 +19,7 @@ use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::time::{Instant, sleep};
 
-/// Identities in one search for the orders of 0.5.0. Each order has two for each shard.
+/// Identities in one search for orders without a vote. Each order has two for each shard.
 const IDS_AT_ONCE: usize = 32_768;
 /// Pause of copies whose winners another node is storing.
 const PAUSE: Duration = Duration::from_millis(25);
@@ -33,7 +32,7 @@ const MAX_WAITING: usize = 65_536;
 
 pub(super) struct AdmittedOrder {
     pub(super) copy: OrderCopy,
-    /// Identities under which a node up to 0.4.0 may have counted the block.
+    /// Identities under which the block may be stored as a plain one, with its producer's number. A spool may hold such a delivered block.
     pub(super) numbered: Vec<BlockId>,
     pub(super) permit: Permit,
 }
@@ -148,11 +147,8 @@ impl Inner {
     /// Gives each copy its outcome.
     async fn vote(&self, voters: &mut [Voter]) {
         let mut won_ties = Contests::new();
-        for step in 0..MAX_STEPS {
-            // A node of 0.5.0 may store a copy at any moment.
-            if step == 0 || self.has_node_without_votes() {
-                self.find_unvoted(voters).await;
-            }
+        self.find_unvoted(voters).await;
+        for _ in 0..MAX_STEPS {
             self.find_overdue(voters).await;
             let contests = open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
             let shared = open(voters).filter(|voter| self.regions.shares_site(&voter.order.copy.site()));
@@ -214,7 +210,6 @@ impl Inner {
                 }
                 Step::Read => {
                     voter.stored.clear();
-                    voter.order.numbered.clear();
                     voter.is_overdue = false;
                 }
                 Step::Wait => {
@@ -263,14 +258,10 @@ impl Inner {
         next
     }
 
-    fn has_node_without_votes(&self) -> bool {
-        self.view.borrow().has_node_before(VOTES_SINCE) || self.regions.has_node_without_votes()
-    }
-
-    /// Searches all shards for the orders that 0.5.0 has stored without a vote. Once its journals are committed, that takes no call.
+    /// Searches all shards for orders that are stored without a vote. Once no journal can have any, that takes no call.
     async fn find_unvoted(&self, voters: &mut [Voter]) {
         let since = self.clock.now().minus(self.rules.times.accept_late);
-        let is_recent = self.has_node_without_votes() || self.acceptance.scopes().has_unvoted_since(since);
+        let is_recent = self.acceptance.scopes().has_unvoted_since(since);
         let lookup = if is_recent { Lookup::AllOwners } else { Lookup::Commits };
         for voters in voters.chunks_mut(IDS_AT_ONCE / 2 / self.rules.shards.get() as usize) {
             let mut searches = Vec::new();

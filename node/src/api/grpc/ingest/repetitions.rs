@@ -1,7 +1,7 @@
-//! Batches that may repeat an attempt under other rules: of an earlier release, of earlier settings, or of another node.
+//! Batches that may repeat an attempt under other rules: of earlier settings, or of another node.
 //!
 //! Owns: the splits that such an attempt may have had, finding the blocks that the cluster has of them, and repetitions that are too old.
-//! Does not own: choosing among the splits (`tidemark_model::data::split`), the rules (`crate::ingest::acceptance`, `earlier_releases`).
+//! Does not own: choosing among the splits (`tidemark_model::data::split`), the rules (`crate::ingest::acceptance`).
 //!
 //! Rules decide which events of a batch count, and in which shards. So a repetition is recognised only if it is split like the first attempt.
 //! Owners are asked only if the splits differ.
@@ -21,7 +21,6 @@ use tidemark_model::cluster::member::Member;
 use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::sender_clock::ReceiverClock;
 use tidemark_model::data::split::{
     KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
 };
@@ -43,11 +42,7 @@ impl Inner {
         current: SplitBatch,
         scopes: &[IdentityScope],
     ) -> Result<SplitBatch, v1::Refusal> {
-        // Posts with keys and events with ids are repeated with new seal times, for as long as nodes accept their events.
-        let has_new_seal_times = received.clock.is_seal_time || current.blocks.iter().any(has_derived_id);
-        let sealed_since =
-            if has_new_seal_times { sealed_at.minus(rules.times.accept_late) } else { sealed_at };
-        let earlier = self.other_splits(received, rules, sealed_since, &current);
+        let earlier = self.other_splits(received, rules, &current);
         // Events may have become too old since the first attempt.
         let has_too_late = current.rejected.iter().any(|rejection| rejection.reason() == Reason::TooLate);
         let any_age = SplitRules { times: TimeRules::ANY_AGE, ..*rules };
@@ -116,7 +111,6 @@ impl Inner {
         &self,
         received: ReceivedBatch<'_>,
         rules: &SplitRules<'_>,
-        sealed_since: EventTime,
         current: &SplitBatch,
     ) -> Vec<SplitBatch> {
         // An event with an id that was rejected has left no block, so it may count now. Refused events are sent again in this way.
@@ -130,17 +124,6 @@ impl Inner {
             let keep_params = &keep_params.with_sources(rules.keep_params.sources().clone());
             let times = if has_only_ids { other.times.or(rules.times) } else { other.times };
             splits.extend(received.split(&SplitRules { keep_params, times, ..*rules }));
-        }
-        for release in self.earlier_releases.since(sealed_since) {
-            let keep_params = &rules.keep_params.with_sites_as_spelled();
-            let rules = SplitRules { keep_params, ..*rules };
-            // These releases derived the identity of an event from its corrected time.
-            let offset_ms = received.clock.offset_ms.map(|_| 0);
-            let received = ReceivedBatch { clock: ReceiverClock { offset_ms, ..received.clock }, ..received };
-            splits.extend(match release {
-                Some(release) => received.split_as(release, &rules),
-                None => received.split(&rules),
-            });
         }
         splits.retain(|split| split.block_sizes(rules.shards) != current.block_sizes(rules.shards));
         splits

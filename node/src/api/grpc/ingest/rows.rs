@@ -3,7 +3,7 @@
 //! Owns: the scope of a batch, which is that of its sites, and the order of the steps by which a repetition follows its first attempt.
 //! Does not own: these steps (`site_parts`, `future_events`, `repetitions`, `identities`).
 //!
-//! The scope depends only on the events. So it is the same with any token, and through a coordinator of any release.
+//! The scope depends only on the events. So it is the same with any token, and through any coordinator.
 
 use super::future_events::{FutureRecord, may_have_record, reject_latest};
 use super::identities::{Candidates, Lookup};
@@ -107,16 +107,19 @@ impl Inner {
             Vec::from_iter(record.and_then(|record| record.block(&batch, &split.rejected, sealed_at)));
 
         let sealed_since = if clock.is_seal_time { now.minus(rules.times.accept_late) } else { sealed_at };
-        let history = self.acceptance.scopes();
-        let lookup = if part.earlier_scope.is_some() || history.may_have_switched(sealed_since, now) {
+        // A key holds for events of any age, but recent commits do not have the old ones.
+        let old_buckets: HashMap<BlockId, BucketStart> = if clock.is_seal_time {
+            split.first_buckets(rules.shards).filter(|(_, bucket)| bucket.time() < sealed_since).collect()
+        } else {
+            HashMap::new()
+        };
+        let oldest = old_buckets.values().min().map_or(sealed_since, |bucket| bucket.time());
+        let lookup = if part.earlier_scope.is_some() || self.acceptance.scopes().may_be_unscoped(oldest) {
             Lookup::AllOwners
-        } else if history.may_be_mixed(sealed_since) {
-            Lookup::AvailableOwners
         } else {
             Lookup::Commits
         };
         let given = block_ids(&split, rules.shards);
-        let old_buckets = self.old_buckets(&split, sealed_since, received);
         let candidates = candidates(&given, &scopes, &old_buckets);
         let stored = self.choose_identities(&candidates, lookup).await?;
         for (block, id) in split.blocks.iter_mut().zip(stored) {
@@ -124,26 +127,6 @@ impl Inner {
             block.seq = id.seq;
         }
         Ok((RowBlocks { records, split }, given))
-    }
-
-    /// Returns a bucket of each block that may have been stored in the other form before the recent commits. A key holds for such events at any age.
-    fn old_buckets(
-        &self,
-        split: &SplitBatch,
-        sealed_since: EventTime,
-        received: ReceivedBatch<'_>,
-    ) -> HashMap<BlockId, BucketStart> {
-        let history = self.acceptance.scopes();
-        let has_both_forms = history.may_have_switched(EventTime::EPOCH, received.now)
-            || history.may_be_mixed(EventTime::EPOCH);
-        if !has_both_forms || !received.clock.is_seal_time {
-            return HashMap::new();
-        }
-        let old = split.first_buckets(self.rules.shards).filter(|(_, bucket)| bucket.time() < sealed_since);
-        old.filter(|(_, bucket)| {
-            history.may_have_switched(bucket.time(), received.now) || history.may_be_mixed(bucket.time())
-        })
-        .collect()
     }
 }
 

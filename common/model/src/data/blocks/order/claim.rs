@@ -124,7 +124,7 @@ impl Contest {
 }
 
 impl Claim {
-    /// Returns the claim of an order that 0.5.0 has counted. Its token and amount are unknown, so later copies add nothing.
+    /// Returns the claim of an order that is stored without a vote. Its token and amount are unknown, so later copies add nothing.
     pub(super) const fn without_vote(shard: u32, bucket: u16, origin: Origin) -> Self {
         let detail = Detail::Amount { cents: HASHED_CENTS, currency: 0 };
         Self { shard, bucket, origin, has_token: true, is_backdated: false, detail }

@@ -236,7 +236,7 @@ fn a_copy_waits_for_the_winner_and_then_stands_in_for_it() {
 }
 
 #[test]
-fn a_winner_without_its_last_vote_and_an_order_of_0_5_0_are_found_in_their_shards() {
+fn a_winner_without_its_last_vote_and_an_order_without_any_are_found_in_their_shards() {
     let first = event("purchase", "/thanks", 990);
     for first in [at_edge(Page, first.clone()), row_with_token(first)] {
         let mut with_votes = Cluster::default();
@@ -313,7 +313,7 @@ fn the_rows_of_further_readers_keep_the_rule_of_rows() {
     let mut cluster = Cluster::default();
     for row in &rows {
         cluster.accept(row, false);
-        // 0.5.0 stores a retry like this.
+        // A row keeps its identity, so a copy without a vote is the same block.
         cluster.write(row.sent());
     }
     assert_eq!(cluster.counted.len(), rows.len(), "{:?}", cluster.counted);

@@ -1,18 +1,17 @@
 //! Batches that a node receives, which may repeat an earlier attempt.
 //!
 //! Owns: splitting such a batch under any rules, and recognizing the split that the cluster has counted as a whole.
-//! Does not own: finding the known blocks (nodes), attempts that were counted in part (`earlier`).
+//! Does not own: finding the known blocks (nodes), attempts that were counted in part (`other_rules`).
 //!
 //! Between two attempts settings may change, and events grow older. A repetition must still have the blocks and the reply of the first attempt.
 
-use super::reader::UrlRule;
-use super::{BatchError, KnownBlockSizes, SplitBatch, SplitRules, split_encoded_by};
+use super::{BatchError, BatchHeader, KnownBlockSizes, SplitBatch, SplitRules, split_events};
 use crate::data::blocks::block::BlockId;
+use crate::data::blocks::hot_keys::HotKeySplitting;
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::blocks::time_filter::TimeColumns;
 use crate::data::events::sender_clock::ReceiverClock;
 use crate::data::time::{BucketStart, EventTime};
-use crate::data::web::canonical::{self, EarlierRelease};
 use std::collections::HashSet;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
@@ -34,19 +33,9 @@ impl ReceivedBatch<'_> {
     /// # Errors
     /// If the batch as a whole is refused.
     pub fn split(self, rules: &SplitRules<'_>) -> Result<SplitBatch, BatchError> {
-        split_encoded_by(canonical::url, self, rules)
-    }
-
-    /// Same as [`split`](Self::split), with the URLs and therefore the shards of an earlier release.
-    ///
-    /// # Errors
-    /// If the batch as a whole is refused.
-    pub fn split_as(self, release: EarlierRelease, rules: &SplitRules<'_>) -> Result<SplitBatch, BatchError> {
-        let url_rule: UrlRule = match release {
-            EarlierRelease::First => |site, url, keep| EarlierRelease::First.url(site, url, keep),
-            EarlierRelease::Second => |site, url, keep| EarlierRelease::Second.url(site, url, keep),
-        };
-        split_encoded_by(url_rule, self, rules)
+        let EncodedBatch { producer, seq, sealed_at_ms, events } = self.batch;
+        let header = BatchHeader { producer, seq: *seq, sealed_at_ms: *sealed_at_ms, clock: self.clock };
+        split_events(header, events, HotKeySplitting::default(), rules, self.now)
     }
 }
 

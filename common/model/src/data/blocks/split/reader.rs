@@ -165,10 +165,8 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Returns the dimensions of the schema that events have, if the others have taken the columns of further names.
-    ///
-    /// A narrow schema leaves half of the columns free, and its blocks stay as earlier releases make them.
     pub(super) fn fewer_reserved_dimensions(&self) -> Option<Vec<String>> {
-        let schema = self.rules.schema.filter(|schema| schema.is_wide())?;
+        let schema = self.rules.schema?;
         if self.ignored.keys().all(|(why, _)| *why != i32::from(IgnoredWhy::DroppedName)) {
             return None;
         }

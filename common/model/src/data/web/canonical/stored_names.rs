@@ -1,58 +1,41 @@
-//! URLs as earlier releases wrote them.
+//! Names under which the events of one page can be stored.
 //!
-//! Owns: the rules of each release whose names differ from those of [`canonical::url`](super::url).
-//! Does not own: the choice between the names (`split`).
-//!
-//! The shard of an event follows from its URL. A batch that an earlier release has counted must have the same blocks when it is sent again. Before
-//! a release changes the rules, it adds those of the previous one here.
+//! Stored events keep their URL, because their shard follows from it. Some have other names than [`url`] gives, so a query for a page selects all.
 
 use super::spelling::normal_escapes;
 use super::{
-    CanonicalUrl, KeepParams, MAX_RAW_URL_BYTES, MAX_URL_BYTES, is_host_of, is_plain_path, parse, url,
+    KeepParams, MAX_RAW_URL_BYTES, MAX_URL_BYTES, fits_block, is_host_of, is_plain_path, parse, url,
 };
 use crate::data::web::enrich::LinkTags;
 use std::borrow::Cow;
-use tidemark_proto::v1::Reason;
 use url::form_urlencoded;
 
-/// Release that gave some URLs other names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum EarlierRelease {
-    /// The first 0.1.0, without `tidemark import`.
-    First,
-    /// The second 0.1.0.
-    Second,
+/// Form of a stored URL that is not canonical. Both forms keep session ids.
+#[derive(Clone, Copy)]
+enum StoredForm {
+    /// The sender's escapes and the ids of clicks stay. The host is left out only if it is spelled like the site.
+    AsSent,
+    /// Only letters, digits and `-._~` are unescaped.
+    Unreserved,
 }
 
-impl EarlierRelease {
-    /// All of them, the latest first.
-    pub const ALL: [Self; 2] = [Self::Second, Self::First];
+impl StoredForm {
+    const ALL: [Self; 2] = [Self::Unreserved, Self::AsSent];
 
-    /// Same as [`canonical::url`](super::url), with the name that this release gave to the URL.
-    ///
-    /// # Errors
-    /// `missing_url`, `url_too_long` or `bad_url`.
-    pub(crate) fn url<'a>(
-        self,
-        site: &str,
-        raw: &'a str,
-        keep: &KeepParams,
-    ) -> Result<CanonicalUrl<'a>, Reason> {
-        if raw.is_empty() {
-            return Err(Reason::MissingUrl);
-        }
+    /// Returns the name of a URL in this form; `None` if no stored event has one.
+    fn name(self, site: &str, raw: &str, keep: &KeepParams) -> Option<String> {
         let longest = match self {
-            Self::First => MAX_URL_BYTES,
-            Self::Second => MAX_RAW_URL_BYTES,
+            Self::AsSent => MAX_URL_BYTES,
+            Self::Unreserved => MAX_RAW_URL_BYTES,
         };
-        if raw.len() > longest {
-            return Err(Reason::UrlTooLong);
+        if raw.is_empty() || raw.len() > longest {
+            return None;
         }
         if raw.len() <= MAX_URL_BYTES && is_plain_path(raw) {
-            return Ok(CanonicalUrl::plain(Cow::Borrowed(raw)));
+            return Some(raw.to_owned());
         }
-        let parsed = parse(site, raw).map_err(|_| Reason::BadUrl)?;
-        let host = parsed.host_str().ok_or(Reason::BadUrl)?;
+        let parsed = parse(site, raw).ok()?;
+        let host = parsed.host_str()?;
         let mut name = match parsed.port() {
             None if self.is_own_host(host, site) => String::new(),
             None => format!("{}://{host}", parsed.scheme()),
@@ -65,8 +48,8 @@ impl EarlierRelease {
             let Some((parameter, value)) = form_urlencoded::parse(piece.as_bytes()).next() else { continue };
             let is_tag = tags.take(&parameter, &value);
             let is_removed = match self {
-                Self::First => parameter.starts_with("utm_"),
-                Self::Second => is_tag,
+                Self::AsSent => parameter.starts_with("utm_"),
+                Self::Unreserved => is_tag,
             };
             if !is_removed && keep.keeps(site, &parameter) {
                 name.push(separator);
@@ -74,21 +57,24 @@ impl EarlierRelease {
                 separator = '&';
             }
         }
-        CanonicalUrl::with_tags(name, tags, keep.sources())
+        if name.is_empty() {
+            name.push('/');
+        }
+        fits_block(&name).then_some(name)
     }
 
     fn is_own_host(self, host: &str, site: &str) -> bool {
         match self {
-            Self::First => host == site,
-            Self::Second => is_host_of(host, site),
+            Self::AsSent => host == site,
+            Self::Unreserved => is_host_of(host, site),
         }
     }
 
-    /// Returns a part of a URL with the escapes of this release.
+    /// Returns a part of a URL with the escapes of this form.
     fn spelled(self, text: &str) -> Cow<'_, str> {
         match self {
-            Self::First => Cow::Borrowed(text),
-            Self::Second => {
+            Self::AsSent => Cow::Borrowed(text),
+            Self::Unreserved => {
                 let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
                 Cow::Owned(normal_escapes(text, is_plain))
             }
@@ -96,7 +82,7 @@ impl EarlierRelease {
     }
 }
 
-/// Returns all names under which events of a page can be stored, if they differ from `raw`: today's, and those of earlier releases.
+/// Returns all names under which events of a page can be stored, if they differ from `raw`.
 ///
 /// Names with a session id are not among them, unless `raw` has the same one.
 pub(crate) fn names_of(site: &str, raw: &str, keep: &KeepParams) -> Vec<String> {
@@ -105,15 +91,12 @@ pub(crate) fn names_of(site: &str, raw: &str, keep: &KeepParams) -> Vec<String> 
     if is_plain_path(&today) && today == raw {
         return Vec::new();
     }
-    // Earlier releases kept the escapes of the sender: those of the text, those of `encodeURIComponent`, and a second layer.
+    // The other forms keep the escapes of the sender: those of the text, those of `encodeURIComponent`, and a second layer.
     let escaped = escaped_components(&today);
     let twice = [&today, &escaped].map(|name| name.replace('%', "%25"));
     let spellings = [raw.to_owned(), escaped].into_iter().chain(twice);
-    let earlier = spellings.flat_map(|spelling| {
-        EarlierRelease::ALL
-            .map(|release| release.url(site, &spelling, keep).ok().map(|name| name.url.into_owned()))
-    });
-    let mut names: Vec<String> = earlier.flatten().chain([today]).filter(|name| name != raw).collect();
+    let stored = spellings.flat_map(|spelling| StoredForm::ALL.map(|form| form.name(site, &spelling, keep)));
+    let mut names: Vec<String> = stored.flatten().chain([today]).filter(|name| name != raw).collect();
     names.sort_unstable();
     names.dedup();
     names
@@ -151,15 +134,14 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Returns the names of today, of the second release, and of the first.
+    /// Returns the canonical name, and those of the other forms.
     fn names(site: &str, raw: &str, keep: &KeepParams) -> [Option<String>; 3] {
-        let [second, first] = EarlierRelease::ALL.map(|release| release.url(site, raw, keep));
-        [url(site, raw, keep), second, first]
-            .map(|outcome| outcome.ok().map(|canonical| canonical.url.into_owned()))
+        let [unreserved, as_sent] = StoredForm::ALL.map(|form| form.name(site, raw, keep));
+        [url(site, raw, keep).ok().map(|canonical| canonical.url.into_owned()), unreserved, as_sent]
     }
 
     #[test]
-    fn urls_have_the_names_of_their_release() {
+    fn urls_have_the_names_of_their_form() {
         let keep = KeepParams::all();
         for (site, raw, expected) in [
             ("example.com", "/%7Eann/", ["/~ann/", "/~ann/", "/%7Eann/"]),
@@ -180,9 +162,9 @@ mod tests {
         assert_eq!(names("example.com", &long, &KeepParams::default()), [short.clone(), short, None]);
     }
 
-    /// The hash of today's names is that of the next release. If it changes after that release, its rules are missing above.
+    /// If the hash changes, stored events have names that need a further `StoredForm`.
     #[test]
-    fn urls_have_the_names_of_the_last_release_or_its_rules_are_kept_beside_the_new_ones() {
+    fn canonical_names_do_not_change() {
         let hosts = [
             "",
             "https://example.com",
@@ -206,22 +188,18 @@ mod tests {
         let ends = ["", "?", "?b=%7e&a=1&&", "?page=2&utm_source=x&gclid=1", "#top", "?amp=1#/a?b"];
         let pairs: Vec<String> =
             hosts.iter().flat_map(|host| paths.map(|path| format!("{host}{path}"))).collect();
-        let mut texts = [String::new(), String::new()];
+        let mut text = String::new();
         for keep in [KeepParams::default(), KeepParams::all()] {
             for raw in pairs.iter().flat_map(|pair| ends.map(|end| format!("{pair}{end}"))) {
-                let of_release = EarlierRelease::Second.url("example.com", &raw, &keep);
-                for (text, outcome) in texts.iter_mut().zip([url("example.com", &raw, &keep), of_release]) {
-                    let name = outcome.map(|canonical| canonical.url.into_owned());
-                    *text += &format!("{raw} {name:?}\n");
-                }
+                let name = url("example.com", &raw, &keep).map(|canonical| canonical.url.into_owned());
+                text += &format!("{raw} {name:?}\n");
             }
         }
-        let hashes = texts.each_ref().map(|text| xxhash_rust::xxh3::xxh3_64(text.as_bytes()));
-        assert_eq!(hashes, [0x59D99FF7A7731CAD, 0x59D99FF7A7731CAD], "{}", texts[0]);
+        assert_eq!(xxhash_rust::xxh3::xxh3_64(text.as_bytes()), 0x59D99FF7A7731CAD, "{text}");
     }
 
     #[test]
-    fn a_page_has_the_names_that_earlier_releases_stored() {
+    fn a_page_has_all_names_that_its_events_can_have() {
         let names = |raw| names_of("example.com", raw, &KeepParams::all());
         let stored = ["/label/Tech%20%26%20Science", "/label/Tech%2520&%2520Science", "/list?tag=a%2Cb%2Fc"];
         for (raw, stored) in [
@@ -242,9 +220,9 @@ mod tests {
             raw in "(https?://(example\\.com|other\\.org)(:8080)?)?/?[a-zA-Z0-9/._~ é+:@!-]{0,30}(\\?(utm_source|page|a)=[a-z0-9 é]{0,5}){0,2}(#top)?",
         ) {
             for keep in [KeepParams::default(), KeepParams::all()] {
-                let [current, second, first] = names("example.com", &raw, &keep);
-                prop_assert_eq!(&current, &second);
-                prop_assert_eq!(current, first);
+                let [current, unreserved, as_sent] = names("example.com", &raw, &keep);
+                prop_assert_eq!(&current, &unreserved);
+                prop_assert_eq!(current, as_sent);
             }
         }
     }

@@ -1,33 +1,13 @@
-//! Batches that may have been counted under other rules for URLs: those of an earlier release, or of earlier settings.
-//!
-//! Owns: recognizing from the identities of known blocks which rules have split a batch.
-//! Does not own: finding the known blocks (nodes), the names of URLs (`canonical::earlier`).
+//! Chooses the split of a batch that may have been counted in part under other settings, which give some of its URLs other names and shards.
 
-use super::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
+use super::SplitBatch;
 use crate::data::blocks::block::{BlockId, ProducerId};
 use crate::data::blocks::sharding::ShardCount;
-use crate::data::events::sender_clock::ReceiverClock;
-use crate::data::time::EventTime;
-use crate::data::web::canonical::EarlierRelease;
 use std::collections::HashMap;
-use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 
 /// Known blocks, each with its number of events, or `None` if only its identity is known.
 pub type KnownBlockSizes = HashMap<BlockId, Option<u32>>;
-
-/// Same as [`split_encoded`](super::split_encoded), with the URLs and therefore the shards of an earlier release.
-///
-/// # Errors
-/// Same as [`split`](super::split).
-pub fn split_as(
-    release: EarlierRelease,
-    batch: &EncodedBatch,
-    rules: &SplitRules<'_>,
-    now: EventTime,
-) -> Result<SplitBatch, BatchError> {
-    ReceivedBatch { batch, clock: ReceiverClock::default(), now }.split_as(release, rules)
-}
 
 impl SplitBatch {
     /// Returns the identity and the number of events of each block.
@@ -61,16 +41,9 @@ pub fn choose_split(
     for block in events.iter().flatten().filter(is_counted).chain(events.iter().flatten()) {
         by_identity.entry((&block.producer, block.seq)).or_insert(block);
     }
-    // Another spelling of its site gives an event another identity. Splits that reject the same events have it at the same position.
-    let aligned: Vec<&[v1::Block]> = (splits.iter().zip(&events))
-        .filter(|(split, _)| split.rejected == splits[chosen].rejected)
-        .map(|(_, events)| events.as_slice())
-        .collect();
     let mut split = splits.swap_remove(chosen);
-    for position in 0..events[chosen].len() {
-        let forms = aligned.iter().filter_map(|events| events.get(position));
-        let mut forms = forms.map(|block| by_identity[&(&block.producer[..], block.seq)]);
-        split.blocks.extend(forms.clone().find(is_counted).or_else(|| forms.next()).cloned());
+    for block in &events[chosen] {
+        split.blocks.push(by_identity[&(&block.producer[..], block.seq)].clone());
     }
     split
 }
@@ -84,7 +57,7 @@ fn take_single_events(split: &mut SplitBatch) -> Vec<v1::Block> {
     events
 }
 
-/// Returns true if an earlier release has split a batch, according to the known blocks of the batch.
+/// Returns true if a batch has the `earlier` split, according to the known blocks of the batch.
 fn is_known(
     earlier: &HashMap<BlockId, u32>,
     current: &HashMap<BlockId, u32>,
@@ -105,16 +78,16 @@ fn is_known(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::blocks::split::{split, split_encoded};
+    use crate::data::blocks::split::{SplitRules, split};
     use crate::data::events::event::TimeRules;
+    use crate::data::time::EventTime;
     use crate::data::web::canonical::KeepParams;
     use proptest::prelude::*;
-    use prost::Message as _;
     use std::collections::HashSet;
 
     const SHARDS: ShardCount = ShardCount::DEFAULT;
 
-    /// Returns the splits of today, of the second release, and of the first. An event whose URL has a fragment has it as its id.
+    /// Returns the splits that keep no parameter, the parameter `a`, and all parameters. An event whose URL has a fragment has it as its id.
     fn splits(urls: &[String]) -> [SplitBatch; 3] {
         let event = |url: &String| v1::Event {
             site: "example.com".into(),
@@ -124,13 +97,15 @@ mod tests {
         };
         let events = urls.iter().map(event).collect();
         let batch = v1::EventBatch { producer: vec![1; 16].into(), seq: 1, sealed_at_ms: 0, events };
-        let batch = EncodedBatch::decode(batch.encode_to_vec().as_slice()).unwrap();
-        let keep_params = &KeepParams::default();
-        let rules = SplitRules { schema: None, keep_params, times: TimeRules::default(), shards: SHARDS };
-        let now = EventTime::from_unix_ms(1_431_857_100_000);
-        let [second, first] =
-            EarlierRelease::ALL.map(|release| split_as(release, &batch, &rules, now).unwrap());
-        [split_encoded(&batch, &rules, now).unwrap(), second, first]
+        [KeepParams::default(), KeepParams::parse(["*:a"]).unwrap(), KeepParams::all()].map(|keep_params| {
+            let rules = SplitRules {
+                schema: None,
+                keep_params: &keep_params,
+                times: TimeRules::default(),
+                shards: SHARDS,
+            };
+            split(&batch, &rules, EventTime::from_unix_ms(1_431_857_100_000)).unwrap()
+        })
     }
 
     fn sizes(urls: &[String]) -> [HashMap<BlockId, u32>; 3] {
@@ -151,22 +126,22 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_the_blocks_of_the_release_that_counted_it() {
-        // Each release has another name for it.
-        let urls = ["/%7Eann%26bob".to_owned()];
-        let of_releases = sizes(&urls);
-        assert_eq!(of_releases.iter().flat_map(HashMap::keys).collect::<HashSet<_>>().len(), 3);
-        for of_release in &of_releases {
-            assert_eq!(chosen(&urls, &known(of_release, false)), *of_release);
+    fn a_batch_has_the_blocks_of_the_settings_that_counted_it() {
+        // Each setting has another name for it.
+        let urls = ["/ann?a=1&b=2".to_owned()];
+        let by_setting = sizes(&urls);
+        assert_eq!(by_setting.iter().flat_map(HashMap::keys).collect::<HashSet<_>>().len(), 3);
+        for counted in &by_setting {
+            assert_eq!(chosen(&urls, &known(counted, false)), *counted);
         }
-        assert_eq!(chosen(&urls, &KnownBlockSizes::new()), of_releases[0], "a new batch");
+        assert_eq!(chosen(&urls, &KnownBlockSizes::new()), by_setting[0], "a new batch");
     }
 
     #[test]
-    fn each_event_with_an_id_has_the_block_of_the_release_that_counted_it() {
-        let urls = ["/R%26D#1", "/a%26b#2", "/c%26d#3", "/e%26f"].map(str::to_owned);
+    fn each_event_with_an_id_has_the_block_of_the_settings_that_counted_it() {
+        let urls = ["/r?a=1#1", "/s?a=1#2", "/t?a=1#3", "/u?a=1"].map(str::to_owned);
         let [current, second, _] = splits(&urls);
-        // The second release has counted the first event, and this version the second one. The other two are new.
+        // The first event has counted with its parameter, and the second one without. The other two are new.
         let counted = [&second.blocks[1], &current.blocks[2]];
         let expected = [&current.blocks[0], &second.blocks[1], &current.blocks[2], &current.blocks[3]];
         let id = |block: &&v1::Block| BlockId::of(block, SHARDS).unwrap();
@@ -175,58 +150,33 @@ mod tests {
         assert_ne!(id(&&current.blocks[1]), id(&&second.blocks[1]));
     }
 
-    #[test]
-    fn an_event_that_was_counted_under_another_spelling_of_its_site_keeps_its_block() {
-        let event = |id: &'static str| v1::Event {
-            site: "www.a.example".into(),
-            url: "/".into(),
-            id: id.into(),
-            ..v1::Event::default()
-        };
-        let events = vec![event("old"), event("new")];
-        let batch = v1::EventBatch { producer: vec![1; 16].into(), seq: 1, sealed_at_ms: 0, events };
-        let [current, spelled] =
-            [KeepParams::default(), KeepParams::default().with_sites_as_spelled()].map(|keep| {
-                let rules = SplitRules {
-                    schema: None,
-                    keep_params: &keep,
-                    times: TimeRules::default(),
-                    shards: SHARDS,
-                };
-                split(&batch, &rules, EventTime::from_unix_ms(1_431_857_100_000)).unwrap()
-            });
-        let expected = [spelled.blocks[0].clone(), current.blocks[1].clone()];
-        let known_sizes = [(BlockId::of(&expected[0], SHARDS).unwrap(), None)].into();
-        assert_eq!(choose_split(current, vec![spelled], &known_sizes, SHARDS).blocks, expected);
-    }
-
     proptest! {
         #[test]
         fn a_counted_batch_is_recognized_with_and_without_the_sizes_of_its_blocks(
-            urls in prop::collection::vec("/(%7E|%2D|%26)?[a-e]", 1..12), has_size: bool,
+            urls in prop::collection::vec(r"/[a-e](\?a=1|\?b=1|\?a=1&b=1)?", 1..12), has_size: bool,
         ) {
-            let of_releases = sizes(&urls);
-            let ids = of_releases.each_ref().map(|sizes| sizes.keys().collect::<HashSet<_>>());
-            for (at, of_release) in of_releases.iter().enumerate() {
+            let by_setting = sizes(&urls);
+            let ids = by_setting.each_ref().map(|sizes| sizes.keys().collect::<HashSet<_>>());
+            for (at, counted) in by_setting.iter().enumerate() {
                 // Splits with the same identities are equivalent for a batch that was counted completely.
                 let is_unique = ids.iter().enumerate().all(|(other, others)| other == at || !ids[at].is_subset(others));
                 if is_unique {
-                    prop_assert_eq!(&chosen(&urls, &known(of_release, has_size)), of_release);
+                    prop_assert_eq!(&chosen(&urls, &known(counted, has_size)), counted);
                 }
             }
         }
 
         #[test]
         fn a_batch_that_was_counted_in_part_is_recognized_by_a_block_of_one_split_alone(
-            urls in prop::collection::vec("/(%7E|%2D|%26)?[a-e]", 1..12),
+            urls in prop::collection::vec(r"/[a-e](\?a=1|\?b=1|\?a=1&b=1)?", 1..12),
         ) {
-            let of_releases = sizes(&urls);
-            for (at, of_release) in of_releases.iter().enumerate() {
+            let by_setting = sizes(&urls);
+            for (at, counted) in by_setting.iter().enumerate() {
                 let is_alone = |(id, size): &(&BlockId, &u32)| {
-                    of_releases.iter().enumerate().all(|(other, sizes)| other == at || sizes.get(id) != Some(size))
+                    by_setting.iter().enumerate().all(|(other, sizes)| other == at || sizes.get(id) != Some(size))
                 };
-                for block in of_release.iter().filter(is_alone) {
-                    prop_assert_eq!(&chosen(&urls, &known([block], true)), of_release);
+                for block in counted.iter().filter(is_alone) {
+                    prop_assert_eq!(&chosen(&urls, &known([block], true)), counted);
                 }
             }
         }
