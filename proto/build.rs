@@ -67,18 +67,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let path = format!("tidemark.v1.{message}.{name}");
         config = config.field_attribute(path, format!("#[serde(alias = \"{name}\")]"));
     }
-    // Coordinators up to 0.4.0 refuse the name.
-    config = config
-        .field_attribute("tidemark.v1.Filter.rows_of", "#[serde(skip_serializing_if = \"Option::is_none\")]");
-    // Those up to 0.5.0 refuse these.
-    config = config.field_attribute(
-        "tidemark.v1.Filter.contains_any_case",
-        "#[serde(skip_serializing_if = \"Option::is_none\")]",
-    );
-    config = config.field_attribute(
-        "tidemark.v1.Query.uncorrected",
-        "#[serde(skip_serializing_if = \"std::ops::Not::not\")]",
-    );
     config.compile_fds(descriptors.clone())?;
     if grpc {
         compile_servers(descriptors, &Path::new(&out_dir).join(SERVERS))?;

@@ -67,7 +67,7 @@ impl QueryClient {
     /// Runs up to 64 queries together. They may refer to the rows of earlier ones, and each may fail alone.
     ///
     /// # Errors
-    /// If the coordinator refuses the whole request, cannot be reached, or is older than 0.5.0.
+    /// If the coordinator refuses the whole request, or cannot be reached.
     pub async fn screen(
         &self,
         queries: Vec<v1::Query>,
@@ -83,7 +83,7 @@ impl QueryClient {
     /// Runs a query. Returns its answer, and its plan with the cost of each step. Needs a token for all sites.
     ///
     /// # Errors
-    /// As [`query`](Self::query), and if the coordinator is older than 0.4.0.
+    /// As [`query`](Self::query).
     pub async fn explain(&self, query: v1::Query) -> Result<v1::Explanation, ClientError> {
         let reply = self.plans.clone().explain(query).await;
         reply.map(tonic::Response::into_inner).map_err(|status| ClientError::of(&self.address, &status))

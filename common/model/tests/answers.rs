@@ -188,7 +188,7 @@ proptest! {
 }
 
 #[test]
-fn all_values_keep_their_names_whatever_the_limit_of_earlier_releases() {
+fn all_values_keep_their_names_whatever_the_limit_of_stored_rows() {
     let event = |n: u32| TestEvent {
         site: "site0.com".into(),
         url: format!("/{n}"),

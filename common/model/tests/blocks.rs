@@ -58,9 +58,9 @@ fn golden_path(name: &str) -> std::path::PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name)
 }
 
-/// Block of an older version, which dropped names outside the schema.
+/// Stored block that lacks the names outside the schema.
 const WITHOUT_UNKNOWN_NAMES: &str = "block-v1.bin";
-/// Block of an older version, which put receipts of untimely events into another bucket than that of sealing.
+/// Stored block that has receipts of untimely events in another bucket than that of sealing.
 const WITH_RECEIPT_AHEAD: &str = "block-v1-all-names.bin";
 const PRESENT: &str = "block-v1-timely.bin";
 
@@ -86,7 +86,7 @@ fn the_golden_block_is_made_byte_for_byte_and_reads_back() {
     assert!(events[0].dimensions.contains(&planet), "a later schema may count it");
     assert_eq!(events_of(std::fs::read(golden_path(WITH_RECEIPT_AHEAD)).unwrap()), events);
 
-    // Blocks of the journal, the archive and older producers must stay readable.
+    // Blocks in journals, stores and spools must stay readable.
     let events = events_of(std::fs::read(golden_path(WITHOUT_UNKNOWN_NAMES)).unwrap());
     assert_eq!(
         events.iter().map(|event| event.url.clone()).collect::<Vec<_>>(),

@@ -37,6 +37,5 @@ async fn has_duty(peers: &Peers, address: &str, duty: &str) -> bool {
     let Ok(link) = peers.link(address) else { return false };
     let Ok(request) = Request::get(format!("/duties/{duty}")).body(Body::empty()) else { return false };
     let reply = tokio::time::timeout(ANSWER_WITHIN, link.oneshot(request)).await;
-    // Nodes of earlier releases answer unknown paths with 200.
     matches!(reply, Ok(Ok(reply)) if reply.status() == StatusCode::NO_CONTENT)
 }

@@ -40,7 +40,6 @@ impl fmt::Display for Peer {
 pub(crate) struct ReadRouting {
     view: Arc<View>,
     shards: ShardCount,
-    replication: Replication,
     /// Readers by shard number, in the order of preference.
     readers: Vec<Vec<Arc<Peer>>>,
     first_readers: Vec<(Arc<Peer>, Vec<u32>)>,
@@ -63,14 +62,7 @@ impl ReadRouting {
             first_readers.entry(Arc::clone(first)).or_default().push(shard);
         }
         let first_readers = first_readers.into_iter().collect();
-        Self {
-            view: Arc::clone(view),
-            shards,
-            replication,
-            readers,
-            first_readers,
-            settled_nodes: view.settled_nodes(),
-        }
+        Self { view: Arc::clone(view), shards, readers, first_readers, settled_nodes: view.settled_nodes() }
     }
 
     pub(crate) fn view(&self) -> &Arc<View> {
@@ -94,11 +86,6 @@ impl ReadRouting {
 
     pub(crate) fn shards(&self) -> impl Iterator<Item = u32> + Clone + use<> {
         0..self.shards.get()
-    }
-
-    /// Returns the configured number of owners per shard.
-    pub(crate) fn replication(&self) -> Replication {
-        self.replication
     }
 
     pub(crate) fn shard_count(&self) -> u32 {
@@ -160,14 +147,6 @@ mod tests {
         let expected = [(2, 7), (3, member(3).incarnation.0)]
             .map(|(at, incarnation)| v1::SeenNode { key: member(at).id.key(), incarnation });
         assert_eq!(routing(vec![joining, suspect, leaving, member(3)]).settled_nodes(), expected);
-    }
-
-    #[test]
-    fn one_old_node_is_noticed() {
-        for (version, is_old) in [("0.1.0", true), ("0.4.0", true), ("0.5.0", false), ("0.10.0", false)] {
-            let members = vec![member(0), Member { version: version.into(), ..member(1) }];
-            assert_eq!(routing(members).view().has_node_before(5), is_old, "{version}");
-        }
     }
 
     #[test]

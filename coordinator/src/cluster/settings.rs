@@ -146,21 +146,15 @@ async fn read_first(peers: &Peers) -> Option<v1::OwnerSettings> {
         replies.push(notes::ask(peers, &node.address, v1::ReadSettingsRequest::default(), &read));
     }
     while let Some(reply) = replies.next().await {
-        match reply {
-            Ok(first) => {
-                // A node without its store may not know that a person was removed.
-                let others: Vec<_> = replies.take_until(sleep(FIRST_RETRY)).collect().await;
-                return others
-                    .into_iter()
-                    .flatten()
-                    .chain([first])
-                    .filter_map(|reply| reply.settings)
-                    .max_by_key(|version| version.number);
-            }
-            // A cluster gets no settings while it has a node of 0.5.0. If it has some from before, the next read finds them.
-            Err(status) if status.code() == Code::Unimplemented => return Some(v1::OwnerSettings::default()),
-            Err(_) => {}
-        }
+        let Ok(first) = reply else { continue };
+        // A node without its store may not know that a person was removed.
+        let others: Vec<_> = replies.take_until(sleep(FIRST_RETRY)).collect().await;
+        return others
+            .into_iter()
+            .flatten()
+            .chain([first])
+            .filter_map(|reply| reply.settings)
+            .max_by_key(|version| version.number);
     }
     None
 }

@@ -39,21 +39,15 @@ impl<'a> Cluster<'a> {
     pub(super) fn of(flow: &'a v1::Flow, recent: &'a RecentChanges, last_minute: &'a RecentChanges) -> Self {
         let node = |member: &'a v1::Member| {
             let status = member.status.as_ref().filter(|_| member.role == "node")?;
-            let node_flow = status.flow.clone().unwrap_or_default();
             let health = status.health.clone().unwrap_or_default();
-            // Nodes of earlier releases report only the total.
-            let since_start = v1::NodeFaults {
-                differing_buckets: node_flow.differing_buckets,
-                ..v1::NodeFaults::default()
-            };
             let changes =
                 |changes: &RecentChanges| changes.by_node.get(&member.id).cloned().unwrap_or_default();
             Some(Node {
                 id: &member.id,
                 now_ms: flow.time_ms,
                 status,
-                flow: node_flow,
-                last_hour: health.last_hour.unwrap_or(since_start),
+                flow: status.flow.clone().unwrap_or_default(),
+                last_hour: health.last_hour.unwrap_or_default(),
                 health,
                 recent: changes(recent),
                 last_minute: changes(last_minute),

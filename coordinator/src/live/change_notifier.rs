@@ -94,7 +94,7 @@ impl ChangeListeners {
 
     fn notify(&self, change: &v1::ChangesReply) {
         let sites = SiteMask::from_wire(&change.sites);
-        let late_sites = change.late_sites.as_deref().map_or(sites, SiteMask::from_wire);
+        let late_sites = SiteMask::from_wire(&change.late_sites);
         for (mask, listener) in &*self.0.lock() {
             let is_late = mask.overlaps(&late_sites);
             if (is_late || mask.overlaps(&sites))
@@ -172,16 +172,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stamps_of_the_past_end_with_a_late_event_of_their_site_and_with_any_event_of_an_old_node() {
+    fn stamps_of_the_past_end_with_a_late_event_of_their_site() {
         let [own, other] = ["a.example", "b.example"].map(|site| SiteMask::for_sites(&[site.to_owned()]));
         let listener = Arc::new(ChangeListener::default());
         let listeners = ChangeListeners(Mutex::new(vec![(own, Arc::downgrade(&listener))]));
-        for (late, are_kept) in [(Some(other), true), (Some(own), false), (None, false)] {
+        for (late, are_kept) in [(other, true), (own, false)] {
             let before = listener.past_stamps();
-            let late_sites = late.map(|late| late.to_wire().into());
+            let late_sites = late.to_wire().into();
             listeners.notify(&v1::ChangesReply { sites: own.to_wire().into(), late_sites });
             assert_eq!(Arc::ptr_eq(&before, &listener.past_stamps()), are_kept);
         }
-        assert_eq!(listener.changes(), 3);
+        assert_eq!(listener.changes(), 2);
     }
 }

@@ -12,7 +12,6 @@ use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::event_id::EventId;
@@ -147,18 +146,15 @@ impl QueryService {
         let mut newest = NewestEvents::new(search.limit);
         let mut searched_from_ms = search.from.as_unix_ms();
         let mut gaps = Gaps::default();
-        let mut failed = BTreeSet::new();
         for reply in replies {
             searched_from_ms = searched_from_ms.max(reply.searched_from_ms);
             gaps.note_wire(reply.gaps, &reply.gap_causes);
-            failed.extend(reply.missing_nodes);
             for event in reply.events {
                 if let Some(place) = place_of(&event) {
                     newest.add(place, event);
                 }
             }
         }
-        missing.extend(missing::node_entry(&routing, &failed, search.to, self.clock.now()));
         for (cause, text) in gaps.iter() {
             missing.push(routing.missing_entry(String::new(), 0, cause, text.to_owned()));
         }

@@ -6,16 +6,9 @@
 use super::node_partial::CollectedPartials;
 use super::scheduler::MissingShard;
 use crate::cluster::routing::{NO_NODES, ReadRouting};
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
-use tidemark_model::data::event::DEFAULT_ACCEPT_LATE;
-use tidemark_model::data::time::EventTime;
+use std::collections::BTreeMap;
 use tidemark_model::query::partial::PartialFacts;
 use tidemark_proto::v1::{self, Cause};
-
-/// Maximum age of data that is only in memory and journals. It equals the default age up to which late events are accepted.
-/// Older data is committed.
-const MAX_UNCOMMITTED_AGE: Duration = DEFAULT_ACCEPT_LATE;
 
 /// Makes an answer partial if there is a reason.
 pub(super) fn add(facts: &mut v1::Facts, missing: Option<v1::Missing>) {
@@ -32,7 +25,7 @@ pub(super) fn has_gaps(collected: &CollectedPartials) -> bool {
     let mut replies = collected.replies.iter().map(|reply| &reply.content);
     !facts.gaps.is_empty()
         || collected.disputed_replacement().is_some()
-        || replies.any(|own| !own.partial.facts.gaps.is_empty() || !own.reply.missing_nodes.is_empty())
+        || replies.any(|own| !own.partial.facts.gaps.is_empty())
 }
 
 /// Notes the gaps that no single node can see.
@@ -51,24 +44,12 @@ pub(super) fn note_gaps(facts: &mut PartialFacts, collected: &CollectedPartials)
     }
 }
 
-/// Adds the answered shards, and the missing shards and nodes. `to` is the end of the query's range.
-pub(super) fn note_shards(
-    facts: &mut v1::Facts,
-    collected: &CollectedPartials,
-    routing: &ReadRouting,
-    to: EventTime,
-    now: EventTime,
-) {
-    let mut answered = 0;
-    let mut missing_nodes = BTreeSet::new();
-    for reply in &collected.replies {
-        answered += reply.answered.len();
-        missing_nodes.extend(reply.content.reply.missing_nodes.iter().cloned());
-    }
+/// Adds the answered and the missing shards.
+pub(super) fn note_shards(facts: &mut v1::Facts, collected: &CollectedPartials, routing: &ReadRouting) {
+    let answered: usize = collected.replies.iter().map(|reply| reply.answered.len()).sum();
     let shards = answered + collected.missing.len();
     assert_eq!(shards, routing.shard_count() as usize, "every shard counts once, or is missing");
     let mut missing = shard_entries(routing, &collected.missing);
-    missing.extend(node_entry(routing, &missing_nodes, to, now));
     missing.append(&mut facts.missing);
     facts.complete = missing.is_empty();
     facts.shards_asked = routing.shard_count();
@@ -103,21 +84,4 @@ pub(super) fn shard_entries(
         routing.missing_entry(node, count, cause, reason)
     };
     counts.into_iter().map(entry).collect()
-}
-
-/// Returns an entry for the nodes that members of version 0.1 miss, if there are as many of them as a shard has owners. Then a block may exist
-/// on these nodes only. Returns `None` if the whole range up to `to` is committed.
-pub(super) fn node_entry(
-    routing: &ReadRouting,
-    missing_nodes: &BTreeSet<String>,
-    to: EventTime,
-    now: EventTime,
-) -> Option<v1::Missing> {
-    let is_committed = to <= now.minus(MAX_UNCOMMITTED_AGE);
-    if missing_nodes.len() < usize::from(routing.replication().get()) || is_committed {
-        return None;
-    }
-    let names: Vec<&str> = missing_nodes.iter().map(String::as_str).collect();
-    let reason = "failed, or stopped without a handover: some events may be missing until they return";
-    Some(routing.missing_entry(names.join(", "), 0, Cause::Unavailable, reason.to_owned()))
 }

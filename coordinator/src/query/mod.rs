@@ -266,7 +266,7 @@ impl QueryService {
             let merging = Merging { collected: &collected, query: &query, now, job, lease: &lease };
             let (partial, memory) = merging.all_rows()?;
             let mut answer = F::from_partial(partial, &memory, &merging)?;
-            missing::note_shards(answer.facts(), &collected, &routing, query.to, now);
+            missing::note_shards(answer.facts(), &collected, &routing);
             Ok::<_, AnswerError>(job.hold(answer, lease))
         });
         // A panic must not close the connection, which other queries share.

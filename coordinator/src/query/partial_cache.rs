@@ -112,8 +112,7 @@ impl PartialCache {
     /// Caches the partials of a new answer. Returns true if it can differ from the last one.
     pub(super) fn update(&mut self, collected: &CollectedPartials, routing: &Arc<ReadRouting>) -> bool {
         let is_known = |NodeReply { peer, requested, content, .. }: &NodeReply<NodePartial>| {
-            let known = self.replies.find(peer, requested).filter(|_| content.reply.unchanged);
-            known.is_some_and(|known| known.reply.missing_nodes == content.reply.missing_nodes)
+            content.reply.unchanged && self.replies.find(peer, requested).is_some()
         };
         let is_same = self.view.as_ref() == Some(routing.view())
             && self.replies.0.len() == collected.replies.len()

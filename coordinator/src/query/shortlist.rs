@@ -97,12 +97,11 @@ impl QueryService {
         if let Some(sums) = sums {
             sums.update(&collected, &peers.routing());
         }
-        let replies = contents(&collected);
-        if !replies.iter().all(|node| node.reply.knows_stages) {
-            *stage = ListStage::Direct;
-        } else if collected.is_readable() {
+        if collected.is_readable() {
             let nodes = Vec::from_iter(
-                replies.iter().map(|node| NodeSums { rows: &node.partial, slack: node.reply.slack }),
+                contents(&collected)
+                    .into_iter()
+                    .map(|node| NodeSums { rows: &node.partial, slack: node.reply.slack }),
             );
             *stage = run_in_place(collected.bytes(), || query.stage_after(&nodes, stage));
         } else if *stage == ListStage::Ranking {

@@ -43,10 +43,6 @@ async fn shared_period(
 async fn read_period(asker: &Asker, query: &v1::Query, fact: Fact) -> Result<Loaded<Period>, AnswerError> {
     match read_values(asker, query, fact).await {
         Err(error) if error.is_too_large() => Ok(Loaded { value: None, bytes: 0, is_lasting: true }),
-        // Nodes of an earlier release may lack the dimension.
-        Err(error @ AnswerError::Refused { .. }) if error.retry_after().is_none() => {
-            Ok(Loaded { value: None, bytes: 0, is_lasting: false })
-        }
         result => result,
     }
 }

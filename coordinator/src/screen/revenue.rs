@@ -114,7 +114,7 @@ async fn subtract(asker: &Asker, net: &NetRevenue) -> Result<v1::Answer, AnswerE
     Ok(run_in_place(bytes, || net.finish(gross, &refunds, asker.schema())))
 }
 
-/// Leaves out the gaps of the sums that releases before 0.4.0 kept, which have neither kinds nor revenue. Later totals answer by kind.
+/// Leaves out the gaps of stored sums that have neither kinds nor revenue. Other totals answer by kind.
 pub(super) fn add_temporary_gaps(answer: &mut v1::Answer, probe: &v1::Answer) {
     if let Some(facts) = probe.facts.as_ref().filter(|facts| !is_lasting(facts)) {
         add_gaps(answer, facts);

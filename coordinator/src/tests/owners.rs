@@ -269,37 +269,6 @@ async fn shards_without_a_ready_node_are_reported() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_is_partial_if_members_of_version_0_1_miss_all_owners_of_a_shard() {
-    let cluster = PausedCluster::of(2).await;
-    cluster.ingest(traffic());
-    for node in &cluster.nodes {
-        node.set_behavior(Behavior::ReportsMissing(vec!["a".into()]));
-    }
-    assert_complete(&query_totals(&cluster).await.0);
-
-    cluster.nodes[0].set_behavior(Behavior::ReportsMissing(vec!["b".into()]));
-    let (answer, took) = query_totals(&cluster).await;
-    assert_eq!((&answer["rows"], took), (&json!([[1000, 101]]), Duration::ZERO));
-    let facts = &answer["facts"];
-    assert_eq!((&facts["complete"], &facts["shardsAnswered"]), (&json!(false), &json!(64)));
-    let missing = &facts["missing"][0];
-    assert_eq!((&missing["node"], &missing["shards"]), (&json!("a, b"), &json!(0)));
-    let reason = missing["reason"].as_str().unwrap();
-    assert!(reason.contains("until they return"), "{reason}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn committed_data_is_complete_regardless_of_missing_nodes() {
-    let cluster = PausedCluster::of(2).await;
-    cluster.nodes[0].set_behavior(Behavior::ReportsMissing(vec!["a".into(), "b".into()]));
-    // The current time is 12:02:30 on November 22.
-    for (to, complete) in [("2026-11-20T12:00:00Z", true), ("2026-11-20T12:05:00Z", false)] {
-        let answer = cluster.query(&json!({"site": "s.de", "from": "2026-11-20T00:00:00Z", "to": to})).await;
-        assert_eq!(answer["facts"]["complete"], complete, "{to}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_post_goes_on_while_members_disagree_about_owners() {
     let cluster = PausedCluster::of(2).await;
     let agree = async {

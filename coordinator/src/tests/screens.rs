@@ -273,9 +273,7 @@ async fn a_past_range_is_asked_again_only_after_a_gap_or_a_late_event() {
         assert_eq!(take_queries(&cluster), asked);
     }
     cluster.ingest(views(&["/a"]));
-    for (behavior, is_complete) in
-        [(Behavior::ReportsMissing(vec!["x".into(), "y".into()]), false), (Behavior::Healthy, true)]
-    {
+    for (behavior, is_complete) in [(Behavior::LacksHistory, false), (Behavior::Healthy, true)] {
         cluster.nodes[0].set_behavior(behavior);
         assert_eq!(ask(&cluster, &queries).await[1]["facts"]["complete"], is_complete);
     }

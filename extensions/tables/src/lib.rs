@@ -204,7 +204,7 @@ fn unit_of(table: DeltaTable, path: &str) -> (&str, &str) {
     let unit = if table == DeltaTable::Raw && !path.starts_with(CONVERTED) {
         path.trim_end_matches(".parquet")
     } else {
-        // Up to version 0.4.0, a converted file had no folder of its own. It matches no unit, and is replaced: its size may be wrong in the log.
+        // A stored log can name a converted file without a folder of its own. That file matches no unit, and is replaced: its size may be wrong in the log.
         path.trim_start_matches(CONVERTED).rsplit_once('/').map_or("", |(folder, _)| folder)
     };
     (unit, unit.split('/').next().unwrap_or_default())

@@ -159,10 +159,8 @@ impl ChangeNotifier {
                 Err(RecvError::Lagged(_)) => Notification::ALL,
                 Err(RecvError::Closed) => return None,
             };
-            let reply = v1::ChangesReply {
-                sites: sites.to_wire().into(),
-                late_sites: Some(late_sites.to_wire().into()),
-            };
+            let reply =
+                v1::ChangesReply { sites: sites.to_wire().into(), late_sites: late_sites.to_wire().into() };
             Some((Ok(reply), changes))
         });
         changes.take_until(stop.cancelled_owned()).boxed()
@@ -263,6 +261,6 @@ mod tests {
         }
         let first = received.next().await.unwrap().unwrap();
         assert_eq!(SiteMask::from_wire(&first.sites), SiteMask::ALL);
-        assert_eq!(first.late_sites, Some(first.sites));
+        assert_eq!(first.late_sites, first.sites);
     }
 }

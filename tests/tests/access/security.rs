@@ -209,7 +209,6 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Cluster/StampRanges", code(cluster.stamp_ranges(v1::StampsRequest::default()).await)),
         ("Cluster/ApplyEach", code(cluster.apply_each(futures::stream::empty()).await)),
         ("Cluster/WatchChanges", code(cluster.watch_changes(v1::ChangesRequest::default()).await)),
-        ("Cluster/TakeCensus", code(cluster.take_census(v1::CensusRequest::default()).await)),
         ("Cluster/LocalSites", code(cluster.local_sites(v1::SitesRequest {}).await)),
         ("Cluster/FindLocalEvents", code(cluster.find_local_events(v1::LocalEventsRequest::default()).await)),
         ("Cluster/FindArrivals", code(cluster.find_arrivals(v1::ArrivalsRequest::default()).await)),

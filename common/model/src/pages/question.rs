@@ -205,7 +205,7 @@ impl FactSource {
         matches!(self.facts[..], [Fact::Author | Fact::Section]).then(|| self.facts[0])
     }
 
-    /// Returns the query of a question for the sums of earlier releases, which know no kinds; `None` if it is the same.
+    /// Returns the query of a question for stored sums that know no kinds; `None` if it is the same.
     pub fn without_kinds(&self, mut query: v1::Query) -> Option<v1::Query> {
         query.measures.iter_mut().find(|measure| *measure == VIEWERS)?.clone_from(&self.visitors);
         Some(query)

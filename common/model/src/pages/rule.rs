@@ -205,7 +205,7 @@ fn first_stated<'a, D: DayDetails>(
         return Ok(Vec::new());
     };
     if !agree(&[first], fact) {
-        // The sums of earlier releases may have only whole days.
+        // Stored sums may have only whole days.
         first = details.five_minutes(first.start)?.iter().rfind(|step| step.has_name(fact)).unwrap_or(first);
     }
     let mut votes = count_votes(&[first], fact);

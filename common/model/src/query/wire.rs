@@ -271,7 +271,7 @@ fn parse_any_field(name: &str, schema: &Schema, field: String) -> Result<Field, 
     }
 }
 
-/// Refuses `plan` beside `more.plan`: nodes of 0.5.0 would limit the values of only one of them.
+/// Refuses `plan` beside `more.plan`, so that each dimension has one name in a query.
 fn check_spellings(group_by: &[Field], filters: &[Filter]) -> Result<(), QueryError> {
     let names =
         group_by.iter().chain(filters.iter().map(|filter| &filter.field)).filter_map(Field::dimension);

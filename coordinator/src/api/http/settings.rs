@@ -31,8 +31,6 @@ use tidemark_server::routes::Shape::{Integer, List, Object, Text};
 use tidemark_server::routes::{self, Field, Route, Routes, Shape};
 use tonic::Code;
 
-/// Minor version of the first release whose nodes follow the settings.
-const SETTINGS_SINCE: u32 = 6;
 const MAX_BODY_BYTES: usize = 32 << 10;
 
 const LISTING: Shape = Object(
@@ -181,13 +179,6 @@ async fn post<R: RecordRequest>(
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
     let author = author(&caller)?;
-    if app.peers.routing().view().has_node_before(SETTINGS_SINCE) {
-        return Err(ApiError::of(
-            Code::FailedPrecondition,
-            "a node of 0.5.0 would ignore this: finish the upgrade first",
-            None,
-        ));
-    }
     let request: R = super::query::read(&read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?)?;
     let Draft { id, sites, content, mut reply } = request.check(&app, &caller).await?;
     if content.is_none() {

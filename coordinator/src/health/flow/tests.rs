@@ -266,7 +266,9 @@ fn commits_lag_only_while_something_waits_to_be_committed() {
 
 #[test]
 fn a_differing_bucket_is_on_fire_regardless_of_other_findings() {
-    let differs = |_: &mut _, flow: &mut v1::NodeFlow| {
+    let differs = |status: &mut v1::StatusReply, flow: &mut v1::NodeFlow| {
+        let faults = v1::NodeFaults { differing_buckets: 1, ..v1::NodeFaults::default() };
+        status.health.get_or_insert_default().last_hour = Some(faults);
         (flow.verified_buckets, flow.differing_buckets, flow.oldest_unverified_s) = (9, 1, 1);
     };
     check("verified", differs, OnFire, "1 committed buckets differ");

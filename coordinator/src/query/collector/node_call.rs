@@ -65,7 +65,6 @@ impl PartialCollector<'_> {
             // Nodes read a repeated query in different spans, so they would choose different totals.
             shares_totals: self.cache.is_none(),
             shares_parts: true,
-            divides_flushes: true,
             stored_urls: self.query.stored_urls.to_wire(),
             derived_order: self.query.derived_order_to_wire(),
             has_spread_urls: self.query.has_spread_urls,
@@ -195,9 +194,6 @@ impl Question {
             None if outcome.over_limit.is_empty() => return Ok(Outcome::Failed),
             None => return Ok(Outcome::OverLimit(outcome.over_limit)),
         };
-        if self.request.corrections.is_some() && !reply.is_corrected {
-            return Err(NodeFailure::new("cannot apply corrections: upgrade it"));
-        }
         if reply.unchanged {
             let known = self
                 .known(request)

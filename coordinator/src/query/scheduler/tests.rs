@@ -404,6 +404,7 @@ fn events() -> impl Strategy<Value = Vec<Event>> {
 struct Model {
     scheduler: FanoutScheduler,
     routing: ReadRouting,
+    replication: u8,
     now: Instant,
     pending: Vec<ShardRequest>,
     counting: BTreeMap<RequestId, Vec<u32>>,
@@ -422,7 +423,7 @@ impl Model {
         let pending = Vec::new();
         let counting = BTreeMap::new();
         let excluded = BTreeSet::new();
-        Self { scheduler, routing, now, pending, counting, excluded }
+        Self { scheduler, routing, replication, now, pending, counting, excluded }
     }
 
     fn counted(&self) -> BTreeSet<u32> {
@@ -483,8 +484,7 @@ impl Model {
         match event {
             Event::Pass(ms) => self.now += ms as u32 * MS,
             Event::View(mask) => {
-                self.routing =
-                    routing(&Self::nodes(mask), self.routing.shard_count(), self.routing.replication().get());
+                self.routing = routing(&Self::nodes(mask), self.routing.shard_count(), self.replication);
                 self.scheduler.set_routing(&self.routing);
             }
             _ if self.pending.is_empty() => {}

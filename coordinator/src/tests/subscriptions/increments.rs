@@ -65,7 +65,7 @@ async fn all_sites_share_one_call_with_up_to_64_queries_in_an_entry() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn answers_equal_single_ones_while_nodes_hang_die_and_have_an_old_release() {
+async fn answers_equal_single_ones_while_nodes_hang_die_and_send_no_increments() {
     let measures = ["views", "visitors", "visitors/views"].map(str::to_owned).to_vec();
     let series = v1::Query { granularity: "5m".into(), fill: Some(true), ..by_url(50) };
     let queries = [by_url(3), series, v1::Query { measures, versus: "week".into(), ..by_url(7) }];

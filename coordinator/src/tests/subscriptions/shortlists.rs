@@ -22,7 +22,6 @@ async fn cluster_with(behaviors: &[Behavior]) -> PausedCluster {
 #[tokio::test(start_paused = true)]
 async fn a_list_is_complete_in_time_beside_a_node_that_cannot_take_its_stages() {
     let slow = Behavior::Slow(60 * EVERY);
-    // A healthy fake knows no stages, like a node of 0.5.0.
     for behaviors in [[RANKS, RANKS], [RANKS, Behavior::Healthy], [RANKS, slow], [CANNOT_RANK, CANNOT_RANK]] {
         let cluster = cluster_with(&behaviors).await;
         let start = Instant::now();

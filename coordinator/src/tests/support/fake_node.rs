@@ -22,6 +22,7 @@ use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_server::{Cluster, ClusterServer};
 use tidemark_proto::v1::ingest_server::{Ingest, IngestServer};
+use tidemark_proto::v1::settings_store_server::{SettingsStore, SettingsStoreServer};
 use tokio::net::TcpListener;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep_until};
@@ -34,6 +35,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// Reason of nodes that [lack history](Behavior::LacksHistory).
 pub(crate) const HISTORY_GAP: &str = "history cannot be read";
+const NO_STORE: &str = "a fake node has no store";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeCall {
@@ -50,7 +52,7 @@ pub(crate) enum NodeCall {
 #[derive(Clone, Debug)]
 pub(crate) enum Behavior {
     Healthy,
-    /// Asks for a ranking of each top list. The other behaviors know no stages.
+    /// Asks for a ranking of each top list.
     HasLargeParts {
         can_rank: bool,
     },
@@ -71,10 +73,9 @@ pub(crate) enum Behavior {
     SeesReplacedDaysAs(u64, u64),
     /// Reports these digests of old days: the first one if it may share totals, otherwise the second one.
     SeesOldDaysAs(u64, u64),
-    ReportsMissing(Vec<String>),
     /// Gives its partials a version, and does not send a known one again.
     KeepsQueries,
-    /// Also knows `Follow`, which takes this long.
+    /// Also answers `Follow`, which takes this long.
     SendsIncrements(Duration),
     /// Sends a partial that matches no query.
     SendsGarbage,
@@ -143,7 +144,10 @@ impl FakeNode {
         let cluster = ClusterServer::from_arc(Arc::clone(&self.state))
             .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MEMBER_MESSAGE_BYTES);
-        Routes::new(cluster).add_service(IngestServer::from_arc(Arc::clone(&self.state))).add_service(health)
+        Routes::new(cluster)
+            .add_service(IngestServer::from_arc(Arc::clone(&self.state)))
+            .add_service(SettingsStoreServer::from_arc(Arc::clone(&self.state)))
+            .add_service(health)
     }
 
     pub(crate) fn set_behavior(&self, behavior: Behavior) {
@@ -206,7 +210,6 @@ impl FakeNodeState {
         let ScanResult { partial } = scan(buckets.iter().map(Vec::as_slice), &query, &ScanContext::default());
         v1::PartialReply {
             removes_parameters,
-            has_derived_order: query.derived_order.is_some(),
             partial: Some(partial.to_wire()),
             answered,
             not_ready: request.shards.iter().copied().filter(|shard| lacks.contains(shard)).collect(),
@@ -215,15 +218,14 @@ impl FakeNodeState {
     }
 
     fn staged_partial(&self, request: &v1::PartialRequest, can_rank: bool) -> v1::PartialReply {
-        let reply = match request.stage() {
+        match request.stage() {
             v1::ListStage::Offer => {
                 let no_rows = self.partial(request, &request.shards).partial;
                 v1::PartialReply { partial: no_rows, needs_ranking: true, ..self.partial(request, &[]) }
             }
             v1::ListStage::Ranking if !can_rank => self.partial_without_history(request),
             _ => self.partial(request, &[]),
-        };
-        v1::PartialReply { knows_stages: true, ..reply }
+        }
     }
 
     fn partial_without_history(&self, request: &v1::PartialRequest) -> v1::PartialReply {
@@ -299,17 +301,9 @@ impl Cluster for FakeNodeState {
         let has_days = request.query.as_ref().is_some_and(|query| query.granularity == "1d");
         let reply = match self.enter(NodeCall::Partial).await? {
             Behavior::HasLargeParts { can_rank } => self.staged_partial(&request, can_rank),
-            _ if !request.shortlist.is_empty() => {
-                return Err(
-                    v1::Cause::QueryTooLarge.attach_to(Status::invalid_argument("all URLs are too many"))
-                );
-            }
             Behavior::HangsOnDays if has_days => future::pending().await,
             Behavior::HangsOnWholeSites if !is_part => future::pending().await,
             Behavior::NotReadyFor(lacks) => self.partial(&request, &lacks),
-            Behavior::ReportsMissing(missing_nodes) => {
-                v1::PartialReply { missing_nodes, ..self.partial(&request, &[]) }
-            }
             Behavior::KeepsQueries => {
                 let reply = self.partial(&request, &[]);
                 let version = xxh3_64(&reply.encode_to_vec());
@@ -375,7 +369,7 @@ impl Cluster for FakeNodeState {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let request = request.into_inner();
         let Behavior::SendsIncrements(time) = self.enter(NodeCall::Follow(request.sites.len())).await? else {
-            return Err(Status::unimplemented(""));
+            return Err(Status::unavailable("this fake sends no increments"));
         };
         let replies = self.followers.lock().follow(&request, &self.rules);
         tokio::time::sleep(time).await;
@@ -408,10 +402,6 @@ impl Cluster for FakeNodeState {
         Ok(Response::new(changes.map(|_| Ok(v1::ChangesReply::default())).boxed()))
     }
 
-    async fn take_census(&self, _: Request<v1::CensusRequest>) -> Result<Response<v1::CensusReply>, Status> {
-        Err(Status::unimplemented("only coordinators of 0.5.0 ask"))
-    }
-
     async fn find_local_events(
         &self,
         request: Request<v1::LocalEventsRequest>,
@@ -440,6 +430,24 @@ impl Cluster for FakeNodeState {
             complete: true,
             calendars: Vec::new(),
         }))
+    }
+}
+
+/// Like a node whose store is away, and whose last settings were empty.
+#[tonic::async_trait]
+impl SettingsStore for FakeNodeState {
+    async fn read(
+        &self,
+        request: Request<v1::ReadSettingsRequest>,
+    ) -> Result<Response<v1::ReadSettingsReply>, Status> {
+        if request.get_ref().number.is_some() {
+            return Err(Status::unavailable(NO_STORE));
+        }
+        Ok(Response::new(v1::ReadSettingsReply { settings: Some(v1::OwnerSettings::default()) }))
+    }
+
+    async fn write(&self, _: Request<v1::OwnerSettings>) -> Result<Response<v1::WriteSettingsReply>, Status> {
+        Err(Status::unavailable(NO_STORE))
     }
 }
 

@@ -51,10 +51,7 @@ struct Health {
 
 pub(super) async fn call(coordinator: &CoordinatorClient, site: Option<&str>) -> Result<Report, ToolError> {
     let (list, health) = tokio::join!(coordinator.get("/v1/alerts", site), coordinator.get("/v1/flow", None));
-    let mut list: AlertList = list.map_err(|error| match error.code.as_str() {
-        "not_found" => ToolError::new("unimplemented", "the coordinator cannot list alerts: upgrade it"),
-        _ => error,
-    })?;
+    let mut list: AlertList = list?;
     if let Some(site) = site.filter(|site| !["", ALL_SITES].contains(site)) {
         coordinator.may_query(site)?;
     }

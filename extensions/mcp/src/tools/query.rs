@@ -82,7 +82,7 @@ fn is_total_against_usual(query: &JsonObject) -> bool {
         && query.get("granularity").is_none_or(|granularity| granularity == "all")
 }
 
-/// Returns the fact `why`. It has a request of its own, so that the numbers stand if it is slow, or if a coordinator of 0.5.0 refuses it.
+/// Returns the fact `why`. It has a request of its own, so that the numbers stand if it is slow or fails.
 async fn ask_why(coordinator: &CoordinatorClient, mut query: JsonObject) -> Option<(String, Value)> {
     query.insert("versus".to_owned(), WHY.into());
     let mut answer: Answer = timeout(WHY_TIMEOUT, coordinator.post("/v1/query", &query)).await.ok()?.ok()?;

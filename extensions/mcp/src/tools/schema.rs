@@ -111,11 +111,9 @@ a measure has 0. Names without a meaning are the cluster's own.";
 struct Description {
     dimensions: Vec<String>,
     measures: Vec<MeasureDescription>,
-    // Coordinators up to 0.4.0 have none of these.
-    #[serde(default)]
     page_facts: Vec<String>,
-    #[serde(default)]
     page_measures: Vec<MeasureDescription>,
+    /// Absent for a shared link.
     #[serde(default)]
     goal_measures: Vec<MeasureDescription>,
 }

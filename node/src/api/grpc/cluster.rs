@@ -10,7 +10,6 @@ use crate::replication::anti_entropy::serve::BlockBatchStream;
 use crate::replication::router::LocalBlock;
 use crate::replication::routing::ShardRouting;
 use crate::shard::{ShardReader, WriteTargets};
-use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use std::collections::BTreeSet;
@@ -144,17 +143,6 @@ impl v1::cluster_server::Cluster for Services {
         _: Request<v1::ChangesRequest>,
     ) -> Result<Response<Self::WatchChangesStream>, Status> {
         Ok(Response::new(self.0.resources.changes.subscribe(self.0.shutdown.clone())))
-    }
-
-    async fn take_census(
-        &self,
-        request: Request<v1::CensusRequest>,
-    ) -> Result<Response<v1::CensusReply>, Status> {
-        // A coordinator of 0.5.0 asks if one of its nodes has many values. Without a reply, its answer would lack the shards of this node.
-        let empty = |of| v1::Census { of: Some(of), hashes: Bytes::new(), earliest: Some(Bytes::new()) };
-        Ok(Response::new(v1::CensusReply {
-            censuses: request.into_inner().of.into_iter().map(empty).collect(),
-        }))
     }
 
     async fn local_sites(&self, _: Request<v1::SitesRequest>) -> Result<Response<v1::SitesReply>, Status> {

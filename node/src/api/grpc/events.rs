@@ -62,7 +62,6 @@ impl Inner {
             gaps: local.gaps.texts(),
             gap_causes: local.gaps.wire_causes(),
             ask_another_owner: local.ask_another_owner,
-            ..v1::LocalEventsReply::default()
         })
     }
 

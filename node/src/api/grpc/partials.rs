@@ -205,7 +205,6 @@ impl Inner {
         let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
         let (removes_parameters, mut query) = matching.await?;
         query.enter_stage(stage, request.shortlist);
-        let is_corrected = request.corrections.is_some();
         query.correct(
             Corrections::parse(request.corrections.unwrap_or_default()).map_err(Status::invalid_argument)?,
         );
@@ -223,9 +222,6 @@ impl Inner {
         let reply = v1::PartialReply {
             not_ready: not_ready.clone(),
             removes_parameters,
-            knows_stages: true,
-            is_corrected,
-            has_derived_order: query.derived_order.is_some(),
             replaced_days: Some(v1::ReplacedDays {
                 before: self.history.newest_replacement(&ranges),
                 after: 0,

@@ -35,7 +35,7 @@ pub(super) const TOO_LARGE: Duration = Duration::from_secs(900);
 /// Identity of a request that will be repeated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Repetition {
-    /// The caller's name for it. 0 from coordinators up to 0.4.0, which take no increments.
+    /// The caller's name for it. 0 if the caller takes no increments.
     pub(crate) follower: u64,
     /// Version that the caller has, or 0.
     pub(crate) known_version: u64,

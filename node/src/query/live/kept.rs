@@ -273,7 +273,7 @@ impl KeptQuery {
     }
 }
 
-/// Daily rows of earlier releases count or not, depending on both ends of a range.
+/// Rows of whole days count or not, depending on both ends of a range.
 fn has_rows_near(history: &History, span: &Span) -> bool {
     let near = with_days_beside(span);
     let mut days = history.all_days().filter(|day| overlap(&span_of_day(day.start()), &near));

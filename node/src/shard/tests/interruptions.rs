@@ -17,7 +17,6 @@ use tidemark_model::query::answer::answer;
 use tidemark_model::query::scan::ScanContext;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
-use tidemark_proto::v1::cluster_client::ClusterClient;
 use tidemark_server::explain::Step;
 
 /// Returns the number of shards that have answered, their late events, and their rows.
@@ -130,16 +129,4 @@ async fn receipts_name_a_shard_that_has_left() {
     let reply = client.receipts(request).await.unwrap().into_inner();
     assert!(reply.receipts[0].counted < 60);
     assert!(reply.gaps.contains(&ShardError::NotOwned.to_string()), "{:?}", reply.gaps);
-}
-
-#[tokio::test]
-async fn a_coordinator_of_0_5_gets_an_empty_census() {
-    let cluster = cluster_with_released_shard().await;
-    let mut client = ClusterClient::connect(cluster.url(0)).await.unwrap();
-    let of =
-        v1::DimensionOfBucket { site: "a.example".into(), bucket_start_s: 300, dimension: "title".into() };
-    let request =
-        v1::CensusRequest { of: vec![of.clone()], shards: vec![1], shard_count: 8, is_for_link: false };
-    let empty = v1::Census { of: Some(of), earliest: Some(Default::default()), ..Default::default() };
-    assert_eq!(client.take_census(request).await.unwrap().into_inner().censuses, [empty]);
 }

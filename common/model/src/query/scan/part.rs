@@ -148,7 +148,7 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     }
 }
 
-/// Returns whether an earlier release may have stored values as `(other)`. Files of rows do not record that, and it is an ordinary text as well.
+/// Returns whether stored rows may have values beyond a limit as `(other)`. Files of rows do not record that, and it is an ordinary text as well.
 fn was_cut(site: &SiteRows<'_>, dimension: &str, query: &Query, context: &ScanContext) -> bool {
     let Some(dimension) = site.frame.schema.dimension_index(dimension) else { return false };
     let ids = site.dimension_ids(dimension);

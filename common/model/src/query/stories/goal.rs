@@ -323,7 +323,7 @@ mod tests {
             let asked = GoalQuery::parse(&table, &schema).unwrap().unwrap();
             let reach = Conversions::plan(asked, &goal("a", "Paid"), &schema).reach.unwrap();
             assert_eq!(reach.all_groups().is_none(), is_short);
-            assert_eq!(reach.listed_groups(&conversions)[0].filters[0].r#in, ["DE", "Peru", "de"]);
+            assert_eq!(reach.listed_groups(&conversions)[0].filters[0].r#in, ["DE", "Peru"]);
         }
     }
 

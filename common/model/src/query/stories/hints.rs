@@ -19,7 +19,7 @@ const READING_KINDS: [&str; 7] = ["view", "engage", "share", "link_click", "outb
 
 const NEEDS_EDGE: &str = "Only edges and log imports derive sources and visits. If these events came by gRPC or /v1/events, \
     post them with their referrer to /v1/collect of an edge instead.";
-const NOT_RECORDED: &str = "An empty visit_channel was not recorded: the event had no known visit, or passed an edge of 0.5.0 or earlier.";
+const NOT_RECORDED: &str = "An empty visit_channel was not recorded: the event had no known visit, or its edge did not record channels.";
 
 /// Returns a hint if events lack what an edge derives. It is for single answers: live ones would lose their increments to it.
 pub fn sender_hint(query: &v1::Query, schema: &Schema, answer: &v1::Answer) -> Option<&'static str> {

@@ -6,7 +6,6 @@
 //! The queries name as few fields as they can, because stored totals answer only for one.
 
 use super::bylines::Bylines;
-use super::codes::{CodeField, is_code};
 use super::fields::{FactField, PAGE_FIELDS};
 use super::goal::{CURRENCY_FIELDS, GoalMeasure, GoalQuery};
 use super::labels::as_label;
@@ -131,7 +130,8 @@ impl Reach {
         for chunk in keys.chunks(most) {
             let mut query = self.query.clone();
             for (at, name) in self.query.group_by.iter().enumerate() {
-                query.filters.push(listing(name, chunk.iter().map(|key| key[at]).collect(), most));
+                let values: BTreeSet<&str> = chunk.iter().map(|key| key[at]).collect();
+                query.filters.push(filter_by(name, values));
             }
             queries.push(with_all_rows(query));
         }
@@ -175,16 +175,6 @@ impl Reach {
         }
         Some(values)
     }
-}
-
-/// Returns the filter for some rows, with at most `most` values. Nodes of 0.5.0 find a code only in the listed spellings.
-fn listing(name: &str, values: BTreeSet<&str>, most: usize) -> v1::Filter {
-    let mut filter = filter_by(name, values.iter().copied());
-    if CodeField::parse(name).is_some() {
-        filter.r#in.extend(values.into_iter().filter(|value| is_code(value)).map(str::to_ascii_lowercase));
-        filter.r#in.truncate(most);
-    }
-    filter
 }
 
 /// Returns the field that selects the visitors who correspond to a field of conversions; `None` if all of them do.

@@ -39,7 +39,7 @@ impl Pattern {
             return true;
         }
         let Some(text) = &self.comparable else { return false };
-        // Earlier releases and senders of dimensions have stored other spellings.
+        // Stored URLs and the values of dimensions can have other spellings.
         let may_differ = url.bytes().any(|byte| matches!(byte, b'%' | b'&') || needs_escape(byte));
         self.has(url, text) || may_differ && self.has(&comparable(url), text)
     }

@@ -81,14 +81,7 @@ impl NewRecord for NewGoal {
         add: Option<Self::Checked>,
         delete: Option<String>,
     ) -> Result<Value, ApiError> {
-        let has_steps = add.iter().flat_map(|goal| &goal.steps).any(|steps| !steps.list.is_empty());
         let goals = exchange_goals(&app.peers, v1::GoalsRequest { site, add, delete }).await?;
-        if has_steps && goals.iter().all(|goal| goal.steps.is_none()) {
-            return Err(ApiError::invalid_field(
-                "steps",
-                "were not stored: upgrade all nodes, and add them again",
-            ));
-        }
         Ok(json!({ "goals": goals.iter().map(to_json).collect::<Value>() }))
     }
 }

@@ -119,7 +119,7 @@ async fn a_story_has_its_age_and_all_its_views_however_it_states_its_time() {
         ("America/New_York", 19, ""),
         ("Asia/Tokyo", 10, ""),
         ("Asia/Tokyo", 19, ""),
-        // As edges of 0.5.0 stored them.
+        // Stored forms that take a local time for one of UTC.
         ("America/New_York", 10, "T00:00:00Z"),
         ("Asia/Tokyo", 19, "Z"),
     ] {
