@@ -24,8 +24,7 @@ export function readCookie() {
     const pair = document.cookie.split(/; */).find((pair) => pair.startsWith(start));
     if (!pair) return undefined;
     const text = pair.slice(start.length);
-    // The tracker of 0.5.0 wrote percent-encoded JSON.
-    return JSON.parse(text.startsWith("%") ? decodeURIComponent(text) : atob(text.replace(/-/g, "+").replace(/_/g, "/")));
+    return JSON.parse(atob(text.replace(/-/g, "+").replace(/_/g, "/")));
   } catch (_) {}
 }
 

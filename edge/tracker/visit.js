@@ -46,7 +46,7 @@ export function addSession(event) {
     if (!visit.id || event.time - visit.last > VISIT_PAUSE_MS) {
       // The local midnights before the latest sessions, the newest first.
       const days = [...new Set([new Date().setHours(0, 0, 0, 0), ...visit.days])].slice(0, LOYAL_DAYS);
-      // Earlier trackers stored the link, whose parameters could fill the cookie.
+      // A stored visit may have a link, whose parameters could fill the cookie.
       Object.assign(visit, { url: undefined, id: randomId(), type: visit.id ? "returning" : "new", last: event.time, days });
       visit.loyalty = days[0] - days[LOYAL_DAYS - 1] < LOYAL_WITHIN_MS ? "loyal" : undefined;
     }

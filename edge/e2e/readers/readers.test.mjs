@@ -147,22 +147,18 @@ test("a reader who leaves before any reply gets a cookie only if the site itself
   assert.deepEqual(["lone.example", "framed.example", ...wide].filter(hasCookie), wide);
 });
 
-for (const isOld of [false, true]) {
-  test(`a cookie ${isOld ? "of 0.5.0" : "with any letters"} takes the visit to a subdomain, and is then in base64url`, () => {
-    const site = "storage-one-edge.example";
-    const title = 'Fähre "渡轮" ⛴️🌊 ???>>>~~~';
-    const { browser, posts } = unansweredBrowser(cluster.edges.first.script, site);
-    const [name, value] = passThrough(browser, `http://${site}/`, title).split("=");
-    const json = JSON.stringify(JSON.parse(Buffer.from(value, "base64url")));
-    if (isOld) browser.run(`document.cookie = "${name}=${encodeURIComponent(json)};domain=${site}"`);
-    const cookie = passThrough(browser, `http://checkout.${site}/`);
-    assert.match(cookie, /^tidemark_[^=]+=[\w-]+$/);
-    assert.doesNotMatch(cookie, /--/);
-    const { events, trail } = posts.at(-1);
-    assert.equal(events[0].session.id, posts[0].events[0].session.id);
-    assert.equal(new Map(trail.steps[0].markup.meta).get("html:title"), title);
-  });
-}
+test("a cookie with any letters takes the visit to a subdomain, and is in base64url", () => {
+  const site = "storage-one-edge.example";
+  const title = 'Fähre "渡轮" ⛴️🌊 ???>>>~~~';
+  const { browser, posts } = unansweredBrowser(cluster.edges.first.script, site);
+  passThrough(browser, `http://${site}/`, title);
+  const cookie = passThrough(browser, `http://checkout.${site}/`);
+  assert.match(cookie, /^tidemark_[^=]+=[\w-]+$/);
+  assert.doesNotMatch(cookie, /--/);
+  const { events, trail } = posts.at(-1);
+  assert.equal(events[0].session.id, posts[0].events[0].session.id);
+  assert.equal(new Map(trail.steps[0].markup.meta).get("html:title"), title);
+});
 
 for (const { site, warning } of CHECKED) {
   test(`the check has ${warning ? `a ${warning}` : "no finding"} about split visits at ${site}`, () => {

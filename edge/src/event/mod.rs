@@ -164,9 +164,8 @@ impl EventBuilder {
             set("city", texts.add_lossy(place.city));
         }
         let query = posted.url.split_once('?').map_or("", |(_, query)| query);
-        let sources = self.keep_params.sources();
-        let origin =
-            sources.origin(posted.referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), context.site);
+        let tags = LinkTags::in_query(query.as_bytes());
+        let origin = self.keep_params.sources().origin(posted.referrer.as_bytes(), tags, context.site);
         let is_page = posted.is_view();
         // A reader of an error page can still sign up there.
         let status = if is_page { posted.status } else { 0 };
@@ -191,18 +190,6 @@ impl EventBuilder {
             let previous =
                 enrich::previous_url(posted.referrer.as_bytes(), &page.url, context.site, &self.keep_params);
             set(PREVIOUS_URL, previous.map(|url| texts.add(&url)));
-        }
-        if let Some(first) = posted.visit.as_ref().and_then(|visit| visit.url.as_deref()) {
-            // The device remembers where its visit came from, so this edge need not have seen the first view.
-            let referrer =
-                posted.visit.as_ref().and_then(|visit| visit.referrer.as_deref()).unwrap_or_default();
-            let tags = link_tags(first);
-            let origin = sources.origin(referrer.as_bytes(), tags.clone(), context.site);
-            set(visits::VISIT_SOURCE, texts.add_lossy(origin.source));
-            set(visits::VISIT_CAMPAIGN, origin.campaign.map(Bytes::from));
-            for (name, value) in visits::LinkDetails::new(&origin.channel, tags.visit_tags()).dimensions() {
-                set(name, Some(value));
-            }
         }
         for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
             set(name, Some(texts.add(value)));
@@ -255,10 +242,6 @@ impl EventBuilder {
     }
 }
 
-fn link_tags(url: &str) -> LinkTags {
-    url.split_once('?').map(|(_, query)| LinkTags::in_query(query.as_bytes())).unwrap_or_default()
-}
-
 fn expected_dimensions(posted: &PostedEvent<'_>) -> usize {
     let of_referrer = if posted.referrer.is_empty() { 0 } else { REFERRER_DIMENSIONS };
     let of_story = if posted.story.is_some() { STORY_DIMENSIONS } else { 0 };
@@ -302,14 +285,11 @@ fn check(
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::post::PostedVisit;
-    use crate::visits::DeviceVisit;
     use std::borrow::Cow;
     use std::path::Path;
     use std::sync::LazyLock;
     use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::split::{SplitRules, split};
-    use tidemark_model::data::visits::{DevicePlace, DeviceTrail, LastStory};
     use visitor::VisitorMode;
 
     const CHROME: &str = "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/122.0.0.0 Mobile Safari/537.36";
@@ -382,29 +362,6 @@ pub(crate) mod tests {
         assert_eq!(dimensions(&made.event), expected.into());
         assert_eq!(made.event.time_ms, NOW.as_unix_ms());
         assert_ne!(made.event.visitor_hash, 0);
-    }
-
-    #[test]
-    fn a_device_tells_where_its_visit_came_from_and_which_page_was_before() {
-        let visit = PostedVisit {
-            id: "x".to_owned(),
-            views: 3,
-            ms: Some(9_000),
-            page: Some("https://a.example/b?y=1".to_owned()),
-            url: Some("https://a.example/?utm_campaign=spring&utm_term=Ferry".to_owned()),
-            referrer: Some("https://www.google.com/".to_owned()),
-            story: Some("https://a.example/ferry?fbclid=1".to_owned()),
-            loyalty: serde_json::Value::Null,
-        };
-        let made =
-            builder().event(&mut PostedEvent { visit: Some(visit), ..posted("/c") }, &context()).unwrap();
-        let dimensions = dimensions(&made.event);
-        assert_eq!((dimensions["visit_source"], dimensions["visit_campaign"]), ("Google", "spring"));
-        assert_eq!((dimensions["visit_channel"], dimensions["visit_term"]), ("search", "ferry"));
-        assert!(!dimensions.contains_key("source"), "{dimensions:?}");
-        let place = DevicePlace { views: 3, pause_ms: Some(9_000), previous_url: Some("/b".into()) };
-        let trail = DeviceTrail { entry: Some("/".into()), story: LastStory::Url("/ferry".into()) };
-        assert_eq!(made.visit, VisitOf::Device(DeviceVisit { id: "x".to_owned(), place, trail }));
     }
 
     #[test]

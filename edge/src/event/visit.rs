@@ -3,19 +3,15 @@
 //! Owns: the choice among the ways to a visit, and the link of a page.
 //! Does not own: placing the event (`visits`).
 
-use super::{EventBuilder, RequestContext, link_tags, visitor_address};
+use super::{EventBuilder, RequestContext, visitor_address};
+use crate::post::PostedEvent;
 use crate::post::trail::Landing;
-use crate::post::{PostedEvent, PostedVisit};
-use crate::visits::{DeviceVisit, VisitOf};
-use bytes::Bytes;
+use crate::visits::VisitOf;
 use std::io;
 use std::sync::Arc;
-use tidemark_model::data::canonical;
-use tidemark_model::data::enrich::{NO_HOST, referrer_host};
+use tidemark_model::data::enrich::{LinkTags, NO_HOST, referrer_host};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{
-    Clues, DevicePlace, DeviceTrail, LastStory, Link, LinkPlace, Page, Session,
-};
+use tidemark_model::data::visits::{Clues, Link, LinkPlace, Page, Session};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -31,9 +27,6 @@ impl EventBuilder {
         event: &v1::Event,
         context: &RequestContext<'_>,
     ) -> io::Result<VisitOf> {
-        if let Some(visit) = &posted.visit {
-            return Ok(VisitOf::Device(self.device_visit(visit, context.site)));
-        }
         let page = Page::opened_by(event, || {
             let landed = posted.landing.as_ref().and_then(|landing| self.landing_link(landing, context));
             landed.unwrap_or_else(|| self.link(posted, event, context.site))
@@ -72,8 +65,9 @@ impl EventBuilder {
     }
 
     fn link(&self, posted: &PostedEvent<'_>, event: &v1::Event, site: &str) -> Link {
-        let tags = link_tags(&posted.url);
-        Link::with_tags(
+        let query = posted.url.split_once('?').map(|(_, query)| query.as_bytes());
+        let tags = query.map(LinkTags::in_query).unwrap_or_default();
+        Link::new(
             event,
             self.link_place(&posted.referrer, &posted.url, site),
             tags.source.is_some(),
@@ -112,21 +106,5 @@ impl EventBuilder {
         }
         let built = self.event(&mut posted.clone(), context).ok()?;
         Some(self.link(&posted, &built.event, context.site)).filter(|link| !link.is_empty())
-    }
-
-    fn device_visit(&self, posted: &PostedVisit, site: &str) -> DeviceVisit {
-        let previous_url = posted.page.as_ref().and_then(|url| self.canonical_url(site, url));
-        let entry = posted.url.as_ref().and_then(|url| self.canonical_url(site, url));
-        let story = match posted.story.as_deref() {
-            None => LastStory::Unknown,
-            Some("") => LastStory::NoStory,
-            Some(url) => self.canonical_url(site, url).map_or(LastStory::Unknown, LastStory::Url),
-        };
-        let place = DevicePlace { views: posted.views, pause_ms: posted.ms, previous_url };
-        DeviceVisit { id: posted.id.clone(), place, trail: DeviceTrail { entry, story } }
-    }
-
-    fn canonical_url(&self, site: &str, url: &str) -> Option<Bytes> {
-        Some(canonical::url(site, url, &self.keep_params).ok()?.url.into_owned().into())
     }
 }

@@ -75,7 +75,7 @@ pub(super) fn read_all(folder: &Path) -> Vec<(u64, Vec<v1::Event>)> {
             tracing::error!(file = %path.display(), %error, "cannot read held sales");
         }
         let mut events = batch.unwrap_or_default().events;
-        // Files of 0.5.0 name no sender. The producer would take their sales for its own, which came with a token.
+        // The producer would take a sale without a sender for its own, which came with a token.
         for event in events.iter_mut().filter(|event| event.order_sender() == v1::OrderSender::Unspecified) {
             event.set_order_sender(v1::OrderSender::Server);
         }

@@ -29,9 +29,6 @@ impl Post<'_> {
             {
                 click.url = target;
             }
-            if let Some(visit) = &mut event.visit {
-                visit.page = visit.page.take().map(|page| original_address(&page).unwrap_or(page));
-            }
         }
         if is_named_after_copy {
             let host = first.as_deref().and_then(|page| page.split('/').nth(2)).map(str::to_owned);

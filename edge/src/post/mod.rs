@@ -4,7 +4,7 @@
 //! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
 //!
 //! Browsers add `"referrer"`, `"status"`, `"markup"`, `"click"` and the fields of `trail` to an event, servers `"userAgent"`, `"address"` and the text of a
-//! `"visit"`. Unknown fields are ignored, so that an older edge accepts posts of a newer tracker.
+//! `"visit"`. Unknown fields are ignored, so that a tracker and its edge can be replaced in any order.
 
 mod click;
 mod copies;
@@ -21,7 +21,6 @@ use crate::config::EdgeConfig;
 use crate::story::Story;
 use crate::visits::texts::TEXT_PREFIX;
 use click::Click;
-use serde::Deserialize;
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -98,7 +97,6 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) confirms_order: bool,
     /// JSON as it was sent; empty if the event has none.
     pub(crate) properties: Cow<'a, str>,
-    pub(crate) visit: Option<PostedVisit>,
     pub(crate) session: Option<PostedSession>,
     pub(crate) landing: Option<Landing>,
     pub(crate) click: Option<Box<Click>>,
@@ -126,34 +124,12 @@ impl PostedEvent<'_> {
         for name in own_defaults {
             // An empty value is not set, but no later step replaces it.
             let value = self.dimensions.entry(name.clone().into()).or_default();
-            let loyalty = self.visit.as_ref().and_then(|visit| visit.loyalty.as_str());
-            let loyalty = loyalty.or(self.session.as_ref().and_then(|session| session.loyalty.as_deref()));
+            let loyalty = self.session.as_ref().and_then(|session| session.loyalty.as_deref());
             if name == "loyalty" && loyalty == Some(&**value) {
                 *value = Cow::default();
             }
         }
     }
-}
-
-/// Visit as the trackers of 0.4.0 and earlier remember it.
-#[derive(Clone, Debug, Deserialize, PartialEq)]
-pub(crate) struct PostedVisit {
-    /// Random id, which the device keeps until the visit ends.
-    pub(crate) id: String,
-    /// Number of views so far, including the event.
-    pub(crate) views: u64,
-    /// Time since the previous event, in milliseconds.
-    pub(crate) ms: Option<i64>,
-    /// URL of the previous view.
-    pub(crate) page: Option<String>,
-    /// URL and referrer of the first view, if the tracker sends them.
-    pub(crate) url: Option<String>,
-    pub(crate) referrer: Option<String>,
-    /// URL of the last story before the event; empty if there was none. Earlier trackers do not send it.
-    pub(crate) story: Option<String>,
-    /// Value that the tracker itself has given to the dimension `loyalty`. A wrong type does not cost the visit.
-    #[serde(default)]
-    pub(crate) loyalty: Value,
 }
 
 /// Reasons why a post cannot be read. Nothing of it counts.
@@ -214,11 +190,9 @@ fn from_json<'a>(body: &str) -> Result<Post<'a>, PostError> {
 fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, String> {
     JsonEvent::parse(element, clock, r#"an event like {"url": "/"}"#, |mut json| {
         // Any other value is from a sender that has its own use for the name.
-        let visit = json.take("visit");
-        let text = visit.and_then(|visit| serde_json::from_str::<String>(visit.get()).ok());
+        let text = json.take("visit").and_then(|visit| serde_json::from_str::<String>(visit.get()).ok());
         let markup = json.take("markup");
         Ok(PostedEvent {
-            visit: trail::object(visit),
             visit_text: text.map(|text| text.trim().to_owned()).filter(|text| text.starts_with(TEXT_PREFIX)),
             session: trail::object(json.take("session")),
             landing: trail::object(json.take("landing")),
@@ -326,19 +300,16 @@ mod tests {
     }
 
     #[test]
-    fn a_visit_needs_an_id_and_a_number_of_views() {
-        let visit = |visit: &str| {
-            posted(&format!(r#"{{"url":"/","visit":{visit}}}"#), SenderClock::default()).unwrap().visit
-        };
-        let parsed =
-            visit(r#"{"id":"x","views":2,"ms":5,"page":"/a","url":"/","referrer":null,"more":1}"#).unwrap();
-        assert_eq!(
-            (parsed.id.as_str(), parsed.views, parsed.ms, parsed.page.as_deref()),
-            ("x", 2, Some(5), Some("/a"))
-        );
-        assert_eq!(visit(r#"{"id":"x","views":2}"#).unwrap().url, None, "as earlier trackers send it");
-        for other in [r#""7""#, "{}", r#"{"id":"x"}"#, r#"{"id":7,"views":1}"#, "7"] {
-            assert_eq!(visit(other), None, "{other}");
+    fn a_visit_that_is_no_text_of_an_edge_is_ignored() {
+        for (visit, expected) in [
+            (r#"" tm1pAA ""#, Some("tm1pAA")),
+            (r#""7""#, None),
+            ("7", None),
+            (r#"{"id":"x","views":2}"#, None),
+        ] {
+            let body = format!(r#"{{"site":"a.example","events":[{{"url":"/","visit":{visit}}}]}}"#);
+            let post = from_body(body.as_bytes()).unwrap();
+            assert_eq!(post.events[0].as_ref().unwrap().visit_text.as_deref(), expected, "{visit}");
         }
     }
 

@@ -3,11 +3,13 @@
 //! Owns: posts in valid JSON that have only known fields with their documented types, as the tracker sends them.
 //! Does not own: repairs, conversions and messages. The lenient reader (`post`) gets every body that this one declines.
 //!
+//! Nearly all posts have this form. The lenient reader passes over a body several times, and copies each name and text.
+//!
 //! Invariant: a post that both readers accept has the same content for both.
 
 use super::click::Click;
 use super::trail::{self, JsonTrail, PostedSession};
-use super::{Dimensions, Post, PostedEvent, PostedVisit, http_status};
+use super::{Dimensions, Post, PostedEvent, http_status};
 use crate::config::EdgeConfig;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error as _, MapAccess, SeqAccess, Visitor};
@@ -77,7 +79,6 @@ struct StrictEvent<'a> {
     properties: Option<&'a RawValue>,
     status: Option<&'a RawValue>,
     markup: Option<&'a RawValue>,
-    visit: Option<Object<PostedVisit>>,
     session: Option<Object<PostedSession>>,
     click: Option<Object<Box<Click>>>,
 }
@@ -104,7 +105,6 @@ impl<'a> StrictEvent<'a> {
             is_pixel: false,
             confirms_order: false,
             properties: valid_json(self.properties),
-            visit: self.visit.map(|Object(visit)| visit),
             session: self.session.map(|Object(session)| session),
             landing: None,
             click: self.click.map(|Object(click)| click),
@@ -206,7 +206,7 @@ mod tests {
     const POST: &str = r#"{"site":"a.example","id":"x1","sent":1700000000000,"trail":{"known":"k","steps":[]},"events":[
         {"kind":"view","url":"/\u00e9","referrer":"","time":1699999999000,"visitor":"v","userAgent":"u","address":"1.2.3.4",
          "status":200,"markup":{"meta":[["title","A"]]},"click":{"url":"/","name":null},
-         "dimensions":{"title":"\"Maß\"","a":"1"},"values":{"load_ms":12},"properties":{"p": [1.0]},"visit":{"id":"x","views":2,"ms":5}}]}"#;
+         "dimensions":{"title":"\"Maß\"","a":"1"},"values":{"load_ms":12},"properties":{"p": [1.0]},"session":{"id":"x","ms":5}}]}"#;
 
     /// Returns true if the strict reader accepts a body, and then compares it with the lenient one.
     fn is_accepted(body: &str) -> bool {

@@ -3,7 +3,7 @@
 //! `{"meta": [[name, content]], "linked": [JSON-LD], "items": [microdata in the form of JSON-LD]}`. Beside the page's `meta` elements, `meta` has
 //! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element outside of
 //! the story's `article` is `loose:NAME`. `html:class` has the classes of the body. `html:kind` is `form` for a page that
-//! looks like a checkout, and else empty. Trackers before 0.5.0 lack both.
+//! looks like a checkout, and else empty.
 
 use super::dates::{DateReader, Permalink, is_near};
 use super::things::{Class, PageIdentity, Things};
@@ -211,8 +211,7 @@ impl<'a> OwnMarkup<'a> {
         let titles = ["og:title", "html:title"].into_iter().filter_map(|name| markup.contents(name).next());
         let addresses = [url].into_iter().chain(markup.contents("og:url").next());
         let may_be_post = !is_home(url) && !markup.is_called_other_page();
-        let has_kind = markup.contents("html:kind").next().is_some();
-        let takes_any_time = has_kind && may_be_post && !markup.is_checkout(url);
+        let takes_any_time = may_be_post && !markup.is_checkout(url);
         let page = PageIdentity {
             paths: addresses.map(|address| path(address).to_owned()).collect(),
             is_home: is_home(url),

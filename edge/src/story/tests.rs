@@ -168,12 +168,11 @@ fn other_types_have_a_time_except_on_the_home_page() {
 }
 
 #[test]
-fn a_dated_page_is_a_story_only_if_the_tracker_has_looked_at_its_kind() {
+fn a_dated_page_that_claims_to_be_an_article_is_a_story_unless_its_theme_denies_it() {
     let linked = json!([{"@type": "WebPage", "@id": URL, "datePublished": "2024-03-12"}]);
     for (meta, expected) in [
         (json!([["og:type", "article"], KIND]), "||||2024-03-12"),
         (json!([["og:type", "article"], KIND, ["html:class", "single single-product"]]), ""),
-        (json!([["og:type", "article"]]), ""),
     ] {
         assert_eq!(story(&json!({"linked": linked, "meta": meta})), expected, "{meta}");
     }

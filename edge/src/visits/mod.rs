@@ -26,8 +26,7 @@ use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::visits::{
-    CarriedVisit, Clues, Credit, DevicePlace, DeviceTrail, Page, PlacedPost, Session, VisitChange,
-    VisitTracker,
+    CarriedVisit, Clues, Credit, Page, PlacedPost, Session, VisitChange, VisitTracker,
 };
 use tidemark_proto::v1;
 
@@ -41,16 +40,6 @@ const KEEP_ENDED: [Duration; 4] = [
     Duration::ZERO,
 ];
 
-/// Visit that a tracker of 0.4.0 or earlier remembers.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DeviceVisit {
-    /// Random id, which the device keeps until the visit ends.
-    pub(crate) id: String,
-    /// Place of the event in the visit.
-    pub(crate) place: DevicePlace,
-    pub(crate) trail: DeviceTrail,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum VisitOf {
     /// None: nodes will reject the event.
@@ -59,8 +48,6 @@ pub(crate) enum VisitOf {
     Visitor { clues: Clues, text: Option<String> },
     /// The visit in the trail of the post.
     Session(Session, Clues),
-    /// The visit that the device has named.
-    Device(DeviceVisit),
 }
 
 /// Facts of a post about visits.
@@ -201,9 +188,6 @@ impl Visits {
                         if let Some(awaited) = evidence.awaited(event, credit, now) {
                             doubts.push(Doubt { at, awaited, evidence });
                         }
-                    }
-                    (VisitOf::Device(visit), _) => {
-                        visits.place_numbered(event, &visit.id, &visit.place, &visit.trail, &mut post)
                     }
                 }
             }

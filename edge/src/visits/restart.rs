@@ -17,7 +17,7 @@ use tidemark_model::data::visits::{Packer, Unpacker};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const FILE: &str = "visits";
-/// Seed of the checksum, so that a file of another version is unreadable.
+/// Seed of the checksum, so that a file of another format is unreadable.
 const VERSION: u64 = 3;
 
 pub(crate) struct ReaderMemory {
@@ -34,7 +34,8 @@ impl ReaderMemory {
         out.signed(self.clock.now().as_unix_ms());
         self.visitors.save(&mut out);
         self.retries.save(&mut out);
-        self.visits.texts.save(&mut out);
+        // The place of the key for texts stays empty, because the key has a file of its own.
+        out.bytes(&[]);
         save_tables(&self.visits.lock(), &mut out, |visits, out| visits.save(out));
         let packed = out.finish();
         let file = self.folder.join(FILE);
@@ -46,7 +47,7 @@ impl ReaderMemory {
     pub(crate) fn restore(&self) {
         let file = self.folder.join(FILE);
         let unpacked = fs::read(&file).map(|bytes| self.unpack(&bytes));
-        // A file of 0.5.0 has the only copy of the key, so the key is stored before the file is deleted.
+        // A file with a key may have its only copy, so the key is stored before the file is deleted.
         self.visits.texts.keep_key(&self.folder);
         let restored = unpacked.and_then(|unpacked| {
             fs::remove_file(&file)?;
@@ -70,7 +71,7 @@ impl ReaderMemory {
     }
 }
 
-fn checksum(packed: &[u8]) -> [u8; 8] {
+pub(super) fn checksum(packed: &[u8]) -> [u8; 8] {
     xxh3_64_with_seed(packed, VERSION).to_le_bytes()
 }
 

@@ -12,6 +12,7 @@ use std::path::Path;
 use tidemark_model::data::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::post::recent::PostHash;
 use tidemark_model::data::time::Clock;
+use tidemark_model::data::visits::Packer;
 
 const MIDNIGHT: i64 = 20_000 * DAY;
 const DAY: i64 = 86_400_000;
@@ -265,10 +266,9 @@ fn a_server_joins_the_visit_by_address_and_browser() {
     let agent = str::from_utf8(context().agent).unwrap();
     let sale = with(with(sale(), "address", "203.0.113.7"), "userAgent", agent);
     let first = view("/storm", GOOGLE);
-    let edges = [TestEdge::new(), TestEdge::new(), TestEdge::new()];
+    let edges = [TestEdge::new(), TestEdge::new()];
     edges[0].send(first.clone(), 0);
-    edges[1].send(with(first.clone(), "visit", json!({"id": "x", "views": 1})), 0);
-    Device::default().send(&edges[2], first, 0);
+    Device::default().send(&edges[1], first, 0);
     for edge in edges {
         for visitor in ["", "customer 17"] {
             assert_eq!(
@@ -306,7 +306,7 @@ fn a_server_joins_the_visit_at_any_edge_by_its_text_for_30_days_and_only_at_its_
 }
 
 #[test]
-fn texts_of_0_5_0_still_open() {
+fn texts_without_a_site_and_a_channel_open() {
     for text in [
         "tm1efihtV3d6P-6ceJ9JPWnlh5tTLy-t6FdUKmajN-addowDByBvTRkkyGtIsogWpb0EnXJhl2WVMP4kc2tC7g7XU3Z1F72wFeFD18GEIbcZ9EsTn2cdTG2HbgSNBaOQA0qkxJqS6w_GY9w",
         "tm1pAAEBAAZHb29nbGUAAAAGL29mZmVyAgEAAgCl0MGUof7ViVPKhfL0rDQA",
@@ -337,15 +337,23 @@ fn a_text_outlasts_a_crash_also_if_the_edge_found_a_damaged_key() {
 }
 
 #[test]
-fn the_key_that_0_5_0_left_with_its_visits_is_taken_over() {
-    for has_older_key in [false, true] {
+fn a_key_in_the_file_of_visits_is_taken_over() {
+    for has_other_key in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let edge = TestEdge::start(folder.path(), None, 0);
         let sale = sale_with_text(&edge);
-        edge.memory.save();
         let file = folder.path().join("visit-key");
+        let mut out = Packer::default();
+        out.signed(MIDNIGHT);
+        edge.memory.visitors.save(&mut out);
+        edge.memory.retries.save(&mut out);
+        out.bytes(&std::fs::read(&file).unwrap());
+        restart::save_tables(&edge.memory.visits.lock(), &mut out, VisitTracker::save);
+        let packed = out.finish();
+        let bytes = [&restart::checksum(&packed)[..], &packed].concat();
+        std::fs::write(folder.path().join("visits"), bytes).unwrap();
         std::fs::remove_file(&file).unwrap();
-        if has_older_key {
+        if has_other_key {
             std::fs::write(&file, [9; 32]).unwrap();
         }
         // The first of these edges ends in a crash.
@@ -414,23 +422,9 @@ fn clean_restarts_around_midnight_keep_visits_texts_and_ids() {
 }
 
 #[test]
-fn a_visit_that_an_earlier_tracker_remembers_starts_once() {
+fn a_device_continues_the_visit_of_a_page_without_storage() {
     let edge = TestEdge::new();
-    let restarted = TestEdge::new();
-    for (edge, views, expected) in
-        [(&edge, 1, (true, 1)), (&edge, 2, (false, 2)), (&restarted, 3, (false, 1))]
-    {
-        let event =
-            json!({"url": "/a", "address": format!("192.0.2.{views}"), "visit": {"id": "x", "views": views}});
-        let (events, _) = edge.post(&body(event, 0), 0);
-        assert_eq!((is_start(&events[0]), events.len()), expected);
-    }
-}
-
-#[test]
-fn a_new_tracker_continues_the_visit_of_an_earlier_one() {
-    let edge = TestEdge::new();
-    edge.send(with(view("/storm", GOOGLE), "visit", json!({"id": "0", "views": 1})), 0);
+    edge.send(view("/storm", GOOGLE), 0);
     assert_eq!(credit(&Device::default().send(&edge, view("/thanks", OWN), 1)), "Google,,/storm,/storm");
 }
 

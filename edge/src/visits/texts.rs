@@ -7,7 +7,7 @@
 //! address. A forged text can do no more than a forged event.
 //!
 //! A text for a server ends with a hash of its site, within the encryption. Otherwise the owner of another site could post the text, and
-//! read its pages in a query. Edges of 0.5.0 ignore that ending, whereas associated data would make the text unreadable for them.
+//! read its pages in a query.
 
 use crate::event::visitor::{RandomSource, VisitorMode, write_private};
 use base64::Engine as _;
@@ -19,7 +19,7 @@ use std::sync::OnceLock;
 use std::{fs, io};
 use tidemark_model::data::canonical;
 use tidemark_model::data::visitor::salt_of_key;
-use tidemark_model::data::visits::{CarriedVisit, Packer, Unpacker};
+use tidemark_model::data::visits::{CarriedVisit, Unpacker};
 
 /// Start of all texts, with the version of their form.
 pub(crate) const TEXT_PREFIX: &str = "tm1";
@@ -28,7 +28,7 @@ const ENCRYPTED: &str = "tm1e";
 const NONCE_BYTES: usize = 24;
 /// The exact length would tell the pages apart.
 const PADDED_BYTES: usize = 64;
-/// Start of the ending that names the site. Texts of 0.5.0 have no such ending, and hold for any site.
+/// Start of the ending that names the site. Shops also hold texts without an ending, which are valid for any site.
 const SITE_MARK: &[u8] = b"\xffsite";
 const SITE_ENDING_BYTES: usize = 18;
 /// File of a drawn key, in the edge's folder.
@@ -85,7 +85,7 @@ impl VisitTexts {
 
     /// Loads or draws the key, and stores it before any text uses it, so that texts outlast a crash.
     ///
-    /// A [restored](Self::restore) key replaces that of the file: if they differ, an edge of 0.5.0 has drawn it since.
+    /// A [restored](Self::restore) key replaces that of the file, because the latest texts use it.
     pub(super) fn keep_key(&self, folder: &Path) {
         if self.is_derived {
             return;
@@ -134,11 +134,7 @@ impl VisitTexts {
         self.cipher()?.decrypt(&XNonce::from(*nonce), sealed).ok()
     }
 
-    /// Adds a drawn key to the memory of a stopped edge, which is the only place where 0.5.0 looks for it.
-    pub(super) fn save(&self, out: &mut Packer) {
-        out.bytes(self.key.get().filter(|_| !self.is_derived).map(|key| &key[..]).unwrap_or_default());
-    }
-
+    /// Reads the key in the memory of a stopped edge, if it has one.
     pub(super) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
         if let Ok(key) = <[u8; 32]>::try_from(input.bytes()?) {
             _ = self.key.set(key);

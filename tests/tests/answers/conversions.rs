@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_files};
+use futures::{StreamExt as _, stream};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
@@ -22,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 const SITE: &str = "paper.example";
 const READERS: usize = 200;
+const CONNECTIONS: usize = 50;
 const MINUTE_MS: i64 = 60_000;
 const PAGES: [&str; 7] = ["/", "/sport", "/about", "/story/1", "/story/2", "/story/3", "/story/4"];
 /// Referrers with their sources.
@@ -75,7 +77,8 @@ impl Action {
         if self.is_story() {
             graph.push(json!({"@type": "Article", "headline": "Ferry", "datePublished": "2026-03-01"}));
         }
-        json!({"meta": [["og:type", "article"]], "linked": [{"@graph": graph}]})
+        let class = if self.is_story() { "single single-post" } else { "page page-id-7" };
+        json!({"meta": [["og:type", "article"], ["html:class", class]], "linked": [{"@graph": graph}]})
     }
 }
 
@@ -147,21 +150,16 @@ fn expected_value(actions: &[Action], dimension: &str) -> &'static str {
     value.unwrap_or_default()
 }
 
-/// Returns a reader's events as the tracker of 0.4.0 sends them.
-fn tracked_events(reader: usize, actions: &[Action], has_storage: bool) -> Vec<Value> {
-    let mut events = Vec::new();
-    let mut visit = Value::Null;
+/// Returns a reader's posts. A device with storage gets no reply, so each post has all earlier views as its trail.
+fn tracked_posts(reader: usize, actions: &[Action], has_storage: bool) -> Vec<Value> {
+    let mut posts = Vec::new();
+    let mut steps = Vec::new();
+    let mut session_start_ms = 0;
     let mut last_ms = 0;
     for action in actions {
         if action.time_ms - last_ms > 30 * MINUTE_MS {
-            visit = json!({"id": format!("{reader} {}", action.time_ms), "views": 0, "story": ""});
-        }
-        last_ms = action.time_ms;
-        let is_view = action.kind == "view";
-        visit["views"] = json!(visit["views"].as_u64().unwrap() + u64::from(is_view));
-        if is_view && visit["views"] == 1 {
-            visit["url"] = json!(action.address());
-            visit["referrer"] = json!(action.referrer);
+            session_start_ms = action.time_ms;
+            last_ms = action.time_ms;
         }
         let mut event = json!({"kind": action.kind, "url": action.address(), "referrer": action.referrer, "time": action.time_ms,
             "address": format!("203.0.113.{reader}"), "markup": action.markup()});
@@ -169,18 +167,20 @@ fn tracked_events(reader: usize, actions: &[Action], has_storage: bool) -> Vec<V
             event["dimensions"] = json!({"currency": action.currency});
             event["values"] = json!({"revenue_cents": action.cents});
         }
+        let mut post = json!({"site": SITE});
         if has_storage {
-            event["visit"] = visit.clone();
+            event["session"] =
+                json!({"id": format!("{reader} {session_start_ms}"), "ms": action.time_ms - last_ms});
+            post["trail"] = json!({"steps": steps});
         }
-        events.push(event);
-        if is_view {
-            visit["page"] = json!(action.address());
+        post["events"] = json!([event]);
+        posts.push(post);
+        if action.kind == "view" {
+            steps.push(event);
         }
-        if is_view && action.is_story() {
-            visit["story"] = json!(action.address());
-        }
+        last_ms = action.time_ms;
     }
-    events
+    posts
 }
 
 #[derive(Default)]
@@ -273,20 +273,20 @@ async fn start_edge(
     edge
 }
 
-/// Posts the next event of every reader in each round, to any of the edges.
-async fn post_in_rounds(events: &[Vec<Value>], edges: &[RunningEdge], dice: &mut Dice) {
+/// Sends the next post of every reader in each round, to any of the edges.
+async fn post_in_rounds(posts: &[Vec<Value>], edges: &[RunningEdge], dice: &mut Dice) {
     let clients: Vec<Http> = edges.iter().map(|edge| Http::new(&edge.address().to_string())).collect();
-    for round in 0..events.iter().map(Vec::len).max().unwrap() {
-        let mut posts = vec![Vec::new(); edges.len()];
-        for event in events.iter().filter_map(|events| events.get(round)) {
-            posts[dice.below(edges.len())].push(event);
+    for round in 0..posts.iter().map(Vec::len).max().unwrap() {
+        let mut requests = Vec::new();
+        for post in posts.iter().filter_map(|posts| posts.get(round)) {
+            requests.push(clients[dice.below(edges.len())].try_post("/v1/collect", post.to_string()));
         }
-        for (client, events) in clients.iter().zip(posts).filter(|(_, events)| !events.is_empty()) {
-            let reply = client
-                .try_post("/v1/collect", json!({"site": SITE, "events": events}).to_string())
-                .await
-                .unwrap();
-            assert_eq!(reply.status(), 204, "{}", reply.text().await.unwrap());
+        let mut replies = stream::iter(requests).buffer_unordered(CONNECTIONS);
+        while let Some(reply) = replies.next().await {
+            let reply = reply.unwrap();
+            let status = reply.status();
+            let text = reply.text().await.unwrap();
+            assert!(status.is_success(), "{status}: {text}");
         }
     }
 }
@@ -308,14 +308,11 @@ async fn count_through_edges(edge_count: u128, has_storage: bool) {
     let mut dice = Dice(63);
     let start_ms = clock.now().minus(DAY / 2).as_unix_ms();
     let mut readers: Vec<_> = (0..READERS).map(|_| make_actions(&mut dice, start_ms)).collect();
-    // With storage, that tracker starts visits by itself.
-    if !has_storage {
-        for actions in &mut readers {
-            mark_campaigns(actions);
-        }
+    for actions in &mut readers {
+        mark_campaigns(actions);
     }
-    let events: Vec<_> = (0..READERS).map(|at| tracked_events(at, &readers[at], has_storage)).collect();
-    post_in_rounds(&events, &edges, &mut dice).await;
+    let posts: Vec<_> = (0..READERS).map(|at| tracked_posts(at, &readers[at], has_storage)).collect();
+    post_in_rounds(&posts, &edges, &mut dice).await;
 
     let sent = json!([[readers.iter().map(Vec::len).sum::<usize>()]]);
     let deadline = Instant::now() + WAIT_TIMEOUT;

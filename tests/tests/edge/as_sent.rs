@@ -91,12 +91,10 @@ async fn a_default_name_that_is_the_users_own_has_only_the_users_values() {
     .await;
     let rig = rig.ready().await;
     let markup = json!({"meta": [["keywords", "sea"], ["article:published_time", "2024-03-12"]]});
-    let mut events = Vec::new();
-    for views in 1..=2 {
-        let visit = json!({"id": "x", "views": views, "url": "/a", "story": "", "loyalty": "loyal"});
-        events
-            .push(json!({"url": "/a", "markup": markup, "visit": visit, "dimensions": {"loyalty": "loyal"}}));
-    }
+    let session = json!({"id": "x", "ms": 0, "loyalty": "loyal"});
+    let tracked =
+        json!({"url": "/a", "markup": markup, "session": session, "dimensions": {"loyalty": "loyal"}});
+    let mut events = vec![tracked; 2];
     let dimensions = json!({"tag": "v2", "subdivision": "North", "visit_entry": "door", "loyalty": "loyal"});
     events.push(json!({"url": "/a", "markup": markup, "dimensions": dimensions}));
     post(&rig, json!(events)).await;

@@ -27,7 +27,6 @@
 
 mod carried;
 mod details;
-mod device;
 mod late_pages;
 mod mark;
 mod pack;
@@ -42,7 +41,6 @@ use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use details::LinkDetails;
-pub use device::{DevicePlace, DeviceTrail};
 pub use late_pages::Credit;
 pub use pack::{Packer, Unpacker};
 use packed_reader::PackedReader;
@@ -56,7 +54,6 @@ use tidemark_proto::v1::{
     self,
     event::{DimensionsEntry, ValuesEntry},
 };
-pub use visit::LastStory;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Longest pause between two events of a visit.
@@ -203,9 +200,8 @@ impl VisitTracker {
     /// Requests of bots, events without a visitor and events of the future have no visit. An event that names its place already keeps it.
     /// Its [`VISIT_TAGS`] are taken for those of its own link, and give way to those of the visit.
     pub fn place(&mut self, event: &mut v1::Event, now_ms: i64) -> PlacedEvent {
-        let page = Page::opened_by(event, || {
-            Link::with_tags(event, LinkPlace::Outside, false, details::tags(event))
-        });
+        let page =
+            Page::opened_by(event, || Link::new(event, LinkPlace::Outside, false, details::tags(event)));
         event.dimensions.retain(|entry| VISIT_TAGS.iter().all(|name| entry.key != name.as_bytes()));
         // Most errors in a log are missing files and calls of scripts.
         let page = page.filter(|page| page.is_view || !page.link.is_empty());

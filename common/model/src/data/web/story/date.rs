@@ -139,12 +139,12 @@ impl Publication {
         if self.precision == Precision::Exact { self.time() } else { zone.time_of_local(self.time()) }
     }
 
-    /// Returns true if the time of day may be unknown. Many systems write midnight for it, as edges up to 0.5.0 did.
+    /// Returns true if the time of day may be unknown. Many systems write midnight for it, and so do some stored events.
     pub(crate) fn may_be_only_day(self) -> bool {
         self.time.as_second() % 86_400 == 0
     }
 
-    /// Returns the form that edges up to 0.5.0 stored, which took any time for one of UTC.
+    /// Returns the time as one of UTC. Some stored events have a time without a zone in this form.
     pub(crate) fn as_utc(self) -> Self {
         Self { precision: Precision::Exact, ..self }
     }

@@ -180,7 +180,7 @@ impl VisitTracker {
             state.is_by_address =
                 self.running_at_address(event).is_some_and(|reader| match page.link.place {
                     LinkPlace::Outside => false,
-                    // The page before had no storage, or an earlier tracker.
+                    // The page before had no storage.
                     LinkPlace::SameHost => reader.session == 0,
                     LinkPlace::OtherHost => reader.session != session.id,
                 });

@@ -3,7 +3,7 @@
 //! A sale happens on `/thanks`, which the buyer reaches from the checkout. Only the visit's first link tells if an ad or a search has brought
 //! the buyer, so each event of the visit repeats these texts. They have no effect on when a visit starts.
 //!
-//! Invariant: binary forms have them after all fields of 0.5.0. That release skips them, and its forms read as not recorded.
+//! Invariant: binary forms have them at their end. A stored form that ends before them reads as not recorded.
 
 use super::pack::{Packer, Unpacker};
 use super::{VISIT_CHANNEL, VISIT_TAGS, add_dimension, dimension};
@@ -37,11 +37,6 @@ impl LinkDetails {
         Self(lines.into())
     }
 
-    /// Reads the details with which an event is labelled.
-    pub(super) fn from_labels(event: &v1::Event) -> Self {
-        Self::new(text(event, VISIT_CHANNEL), tags(event))
-    }
-
     /// Returns the names and values of the dimensions that are not empty.
     pub fn dimensions(&self) -> impl Iterator<Item = (&'static str, Bytes)> {
         let lines = [VISIT_CHANNEL].into_iter().chain(VISIT_TAGS).zip(self.0.split(|&byte| byte == b'\n'));
@@ -58,7 +53,7 @@ impl LinkDetails {
         out.text(&self.0);
     }
 
-    /// A form of 0.5.0 ends here, or goes on with zeros.
+    /// A form without details ends here, or goes on with zeros.
     pub(super) fn unpack(input: &mut Unpacker<'_>) -> Self {
         Self(input.text().unwrap_or_default())
     }

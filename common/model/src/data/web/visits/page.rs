@@ -16,7 +16,7 @@ use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Some plug-ins give the homepage a time of publication. It is still not a story.
-pub(super) const HOMEPAGE: &str = "/";
+const HOMEPAGE: &str = "/";
 
 /// Senders have removed the parameters that do not make a page.
 static ALL_PARAMETERS: LazyLock<KeepParams> = LazyLock::new(KeepParams::all);
@@ -31,10 +31,10 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Copies two dimensions, so that no buffer of a post or log stays alive.
-    pub(super) fn from_dimensions(event: &v1::Event, names: [&str; 2]) -> Self {
+    /// Copies source and campaign, so that no buffer of a post or log stays alive.
+    fn from_dimensions(event: &v1::Event) -> Self {
         // Nodes ignore a longer value, and each later event of the visit would copy it.
-        let [source, campaign] = names.map(|name| {
+        let [source, campaign] = ["source", "campaign"].map(|name| {
             let value = dimension(event, name)
                 .filter(|value| value.len() <= MAX_DIMENSION_BYTES && str::from_utf8(value).is_ok());
             value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
@@ -83,13 +83,10 @@ pub struct Link {
 
 impl Link {
     /// Reads the link from the dimensions of a page's event. With `names_source`, its source is from a tag and not from the referrer.
-    pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool) -> Self {
-        Self::with_tags(event, place, names_source, [""; 3])
-    }
-
-    /// Does the same for a link with these values for [`VISIT_TAGS`](super::VISIT_TAGS).
-    pub fn with_tags(event: &v1::Event, place: LinkPlace, names_source: bool, tags: [&str; 3]) -> Self {
-        let mut origin = Origin::from_dimensions(event, ["source", "campaign"]);
+    ///
+    /// `tags` are its values for [`VISIT_TAGS`](super::VISIT_TAGS).
+    pub fn new(event: &v1::Event, place: LinkPlace, names_source: bool, tags: [&str; 3]) -> Self {
+        let mut origin = Origin::from_dimensions(event);
         let needs_referrer = place == LinkPlace::Outside || !origin.source.is_empty();
         let referrer = if needs_referrer { dimension(event, "referrer") } else { None };
         let previous = dimension(event, PREVIOUS_URL);

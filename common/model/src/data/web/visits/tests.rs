@@ -112,21 +112,6 @@ fn a_view_that_arrives_after_the_next_one_is_not_the_exit() {
 }
 
 #[test]
-fn a_tracker_of_an_earlier_version_tells_only_the_number_of_views() {
-    let mut visits = tracker();
-    let mut at = |url, views| {
-        let mut event = event("view", url, 7, 0);
-        let at = DevicePlace { views, ..DevicePlace::default() };
-        let mark = visits.place_on_device(&mut event, NOW, &at).mark;
-        let is_start = event.values.iter().any(|entry| entry.key == VISIT_START.as_bytes());
-        (is_start, mark.map(|mark| String::from_utf8(mark.url.to_vec()).unwrap()))
-    };
-    assert_eq!(at("/a", 1), (true, None));
-    assert_eq!(at("/b", 2), (false, Some("/a".to_owned())));
-    assert_eq!(at("/d", 4), (false, Some("/b".to_owned())), "another process got the third view");
-}
-
-#[test]
 fn the_change_of_an_event_that_was_not_accepted_is_undone() {
     let mut visits = tracker();
     let first = visits.place(&mut event("view", "/a", 7, 0), NOW);
@@ -204,60 +189,6 @@ proptest! {
             if let Some((kind, from)) = mark {
                 *actual.entry(("exits", from.clone())).or_default() -= 1;
                 *actual.entry(("bounces", from)).or_default() -= i64::from(kind == VISIT_CONTINUED);
-            }
-        }
-        expected.retain(|_, count| *count != 0);
-        actual.retain(|_, count| *count != 0);
-        prop_assert_eq!(actual, expected);
-    }
-
-    #[test]
-    fn visits_that_devices_remember_are_exact_over_several_processes_in_any_order(
-        visits in prop::collection::vec(prop::collection::vec((0..4_u8, 1..10 * MINUTE), 1..6), 1..12),
-        order in prop::collection::vec(any::<prop::sample::Index>(), 72),
-        process in prop::collection::vec(0..3_usize, 72),
-    ) {
-        let mut expected = BTreeMap::<(&str, String), i64>::new();
-        let mut actual = BTreeMap::<(&str, String), i64>::new();
-        let mut views = Vec::new();
-        for (visitor, visit) in (1..).zip(&visits) {
-            let url = |at: usize| format!("/{}", visit[at].0);
-            let mut time_ms = 0;
-            for (at, &(_, pause_ms)) in visit.iter().enumerate() {
-                let pause_ms = if at == 0 { 0 } else { pause_ms };
-                time_ms += pause_ms;
-                let previous_url = at.checked_sub(1).map(|before| url(before).into());
-                let place = DevicePlace { views: at as u64 + 1, pause_ms: Some(pause_ms), previous_url };
-                views.push((event("view", &url(at), visitor, time_ms), place));
-            }
-            let last = visit.len() - 1;
-            *expected.entry(("entries", url(0))).or_default() += 1;
-            *expected.entry(("exits", url(last))).or_default() += 1;
-            *expected.entry(("bounces", url(0))).or_default() += i64::from(last == 0);
-            *expected.entry(("ms", String::new())).or_default() += time_ms;
-        }
-        for at in (1..views.len()).rev() {
-            views.swap(at, order[at].index(at + 1));
-        }
-        let mut processes = [tracker(), tracker(), tracker()];
-        for ((mut view, place), process) in views.into_iter().zip(process) {
-            let url = String::from_utf8(view.url.to_vec()).unwrap();
-            let mark = processes[process].place_on_device(&mut view, NOW + 60 * MINUTE, &place).mark;
-            for entry in &view.values {
-                let names: &[&str] = match std::str::from_utf8(&entry.key).unwrap() {
-                    VISIT_START => &["entries", "bounces"],
-                    VISIT_VIEW => &["exits"],
-                    _ => &["ms"],
-                };
-                for &name in names {
-                    let url = if name == "ms" { String::new() } else { url.clone() };
-                    *actual.entry((name, url)).or_default() += entry.value;
-                }
-            }
-            if let Some(mark) = mark {
-                let from = String::from_utf8(mark.url.to_vec()).unwrap();
-                *actual.entry(("exits", from.clone())).or_default() -= 1;
-                *actual.entry(("bounces", from)).or_default() -= i64::from(mark.kind == VISIT_CONTINUED.as_bytes());
             }
         }
         expected.retain(|_, count| *count != 0);

@@ -26,22 +26,6 @@ fn check(visits: &mut VisitTracker, events: &[(&str, &str, i64, &str)]) {
     }
 }
 
-/// The same with the number of views, and the story that the device tells.
-fn check_on_device(events: &[(&str, &str, u64, LastStory, &str)]) {
-    let mut visits = tracker();
-    for (kind, url, views, story, expected) in events {
-        let mut event = on_page(kind, url, 0);
-        let place = DevicePlace { views: *views, ..DevicePlace::default() };
-        let trail = DeviceTrail { entry: Some("/a".into()), story: story.clone() };
-        visits.place_with_trail(&mut event, NOW, &place, &trail);
-        assert_eq!(labels(&event), *expected, "{kind} of {url} after {views} views");
-    }
-}
-
-fn story(url: &'static str) -> LastStory {
-    LastStory::Url(url.into())
-}
-
 #[test]
 fn an_event_names_the_last_story_before_it_until_the_visit_ends() {
     check(
@@ -113,38 +97,21 @@ fn the_entry_of_a_log_is_spelled_like_its_page() {
 }
 
 #[test]
-fn a_device_stands_in_only_for_views_that_were_not_seen() {
-    check_on_device(&[
-        ("purchase", "/pay", 3, story("/s1"), "/a /s1"),
-        ("view", "/list", 4, story("/s1"), "/a /s1"),
-        ("view", "/pay", 5, story("/list"), "/a /s1"),
-        ("view", "/s1", 2, LastStory::NoStory, "/a"),
-        ("purchase", "/pay", 5, story("/list"), "/a /s1"),
-        ("purchase", "/pay", 7, story("/s2"), "/a /s2"),
-    ]);
-}
-
-#[test]
-fn a_story_that_neither_side_knows_is_unknown() {
-    check_on_device(&[
-        ("view", "/b", 2, LastStory::Unknown, ""),
-        ("view", "/s1", 3, LastStory::Unknown, ""),
-        ("view", "/pay", 4, LastStory::Unknown, "/a /s1"),
-        ("purchase", "/pay", 6, LastStory::NoStory, ""),
-        ("purchase", "/pay", 6, story("/"), ""),
-    ]);
-}
-
-#[test]
 fn a_view_at_another_process_keeps_the_visit_direct_and_its_mark_has_the_reader() {
     let mut view = on_page("view", "/thanks", 0);
     let shared = ["reader", "loyalty", "subdivision"];
     for name in shared.into_iter().chain(["source"]) {
         add_dimension(&mut view, name, &"x".into());
     }
-    let place = DevicePlace { views: 2, pause_ms: None, previous_url: Some("/a".into()) };
-    let trail = DeviceTrail { entry: Some("/a".into()), story: LastStory::NoStory };
-    let mark = tracker().place_with_trail(&mut view, NOW, &place, &trail).mark.unwrap();
+    let session = Session { id: 1, ..Session::default() };
+    let first = on_page("view", "/a", 0);
+    let [first_clues, clues] = [&first, &view]
+        .map(|view| Clues { page: Page::opened_by(view, Link::default).map(Arc::new), ..Clues::default() });
+    let mut state = CarriedVisit::default();
+    tracker().replay(&mut state, &first, session, &first_clues);
+    let mut post = PlacedPost { now_ms: NOW, ..PlacedPost::default() };
+    tracker().place_carried(&mut state, &mut view, session, &clues, &mut post);
+    let mark = post.marks.remove(0);
     assert_eq!(dimension(&view, VISIT_SOURCE), None);
     assert!(shared.iter().all(|name| dimension(&mark, name).is_some()), "{mark:?}");
     assert_eq!(labels(&mark), "/a");

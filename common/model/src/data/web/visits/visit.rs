@@ -13,7 +13,7 @@ use tidemark_proto::v1;
 
 /// Last story that was viewed in a visit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum LastStory {
+pub(super) enum LastStory {
     /// Views of the visit are missing.
     #[default]
     Unknown,
