@@ -23,13 +23,10 @@ pub(crate) struct ChunkBatches {
     pub(crate) events: Vec<v1::EventBatch>,
     #[prost(message, repeated, tag = "2")]
     pub(crate) marks: Vec<v1::EventBatch>,
-    /// True if an earlier release has begun to send them. Its blocks have the site as it was spelled.
-    #[prost(bool, tag = "3")]
-    pub(crate) has_spelled_site: bool,
 }
 
 impl ChunkBatches {
-    /// Divides events into batches, and finds their visits. The batches are those of earlier releases.
+    /// Divides events into batches, and finds their visits.
     pub(super) fn new(events: Vec<v1::Event>, visits: &mut LogVisits) -> Self {
         let mut batches = Self::default();
         let mut marks = Vec::new();

@@ -89,14 +89,12 @@ impl Fingerprint {
 /// Lines that are being sent. After a crash, the same lines are sent under the same identity, so they count once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Pending {
-    /// Number of lines of the log up to the last pending one.
-    pub(super) lines: u64,
     /// Id of the producer that sends the lines, in hexadecimal.
     pub(super) producer: String,
     pub(super) sealed_at_ms: i64,
-    /// Checksum of the file with their events. Earlier releases wrote no such file.
+    /// Checksum of the file with their events. Without that file, the import is refused, because its lines could count twice.
     #[serde(default)]
-    pub(super) events_checksum: Option<u64>,
+    events_checksum: u64,
 }
 
 /// Persisted state of an imported log.
@@ -131,12 +129,13 @@ impl KnownLog {
     pub(super) fn begin(
         &mut self,
         lines: &Fingerprint,
-        pending: Pending,
+        producer: String,
+        sealed_at_ms: i64,
         batches: &ChunkBatches,
     ) -> anyhow::Result<()> {
         let bytes = batches.to_bytes()?;
         write_durably(&self.events_file(), &bytes)?;
-        self.pending = Some(Pending { events_checksum: Some(xxh3_64(&bytes)), ..pending });
+        self.pending = Some(Pending { producer, sealed_at_ms, events_checksum: xxh3_64(&bytes) });
         self.extend_to(lines);
         self.save()
     }
@@ -152,9 +151,9 @@ impl KnownLog {
         self.hashes.truncate(lines.mark() + 1);
     }
 
-    /// Returns the events of the pending lines; `None` if none are stored.
+    /// Returns the events of the pending lines; `None` if no line is pending.
     pub(super) fn pending_batches(&self) -> anyhow::Result<Option<ChunkBatches>> {
-        let Some(checksum) = self.pending.as_ref().and_then(|pending| pending.events_checksum) else {
+        let Some(checksum) = self.pending.as_ref().map(|pending| pending.events_checksum) else {
             return Ok(None);
         };
         let file = self.events_file();
@@ -177,11 +176,6 @@ impl KnownLog {
         // A file that stays is never read, and the next chunk replaces it.
         let _ = fs::remove_file(self.events_file());
         Ok(())
-    }
-
-    /// Returns the site as it was spelled when the log was first imported.
-    pub(super) fn site_spelling(&self) -> Option<&str> {
-        self.file.parent()?.file_name()?.to_str()
     }
 
     pub(super) fn save(&self) -> anyhow::Result<()> {
@@ -443,7 +437,7 @@ mod tests {
         let open = |site: &str| KnownLogs::open(&folder.path().join(site)).unwrap();
         let path = log(folder.path(), &open("www.a.example"), &["line 0".to_owned()], 1);
         let known = open("a.example").find(&path, b"line 0").unwrap().unwrap();
-        assert_eq!((known.lines, known.site_spelling()), (1, Some("www.a.example")));
+        assert_eq!(known.lines, 1);
         assert!(open("b.example").find(&path, b"line 0").unwrap().is_none());
     }
 
@@ -469,9 +463,9 @@ mod tests {
             fingerprint.add(line.as_bytes());
             log.note(&fingerprint);
         }
-        let pending = Pending { lines: 30, producer: "1".to_owned(), sealed_at_ms: 7, events_checksum: None };
-        let batches = ChunkBatches { has_spelled_site: true, ..ChunkBatches::default() };
-        log.begin(&fingerprint, pending, &batches).unwrap();
+        let batch = tidemark_proto::v1::EventBatch::default();
+        let batches = ChunkBatches { events: vec![batch], marks: Vec::new() };
+        log.begin(&fingerprint, "1".to_owned(), 7, &batches).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
         let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
@@ -479,6 +473,14 @@ mod tests {
         assert_eq!(recognized.pending_batches().unwrap(), Some(batches));
         fs::write(log.events_file(), "other").unwrap();
         assert!(format!("{:#}", recognized.pending_batches().unwrap_err()).contains("damaged"));
+    }
+
+    #[test]
+    fn pending_lines_without_their_events_are_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0");
+        log.pending = serde_json::from_str(r#"{"lines":30,"producer":"1","sealed_at_ms":7}"#).unwrap();
+        assert!(log.pending_batches().unwrap_err().to_string().contains("interrupted import"));
     }
 
     #[test]

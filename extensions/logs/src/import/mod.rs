@@ -23,7 +23,7 @@ use crate::replay::Progress;
 use crate::tally::{LineSample, Tally};
 use anyhow::Context as _;
 use chunk::LogChunk;
-use known::{Fingerprint, KnownLog, KnownLogs, Pending};
+use known::{Fingerprint, KnownLog, KnownLogs};
 use selection::LineSelector;
 use source::LogSource;
 use std::collections::BTreeMap;
@@ -56,7 +56,7 @@ pub struct ImportOptions {
     pub known: PathBuf,
     /// Imports lines again that were imported before.
     pub again: bool,
-    /// Oldest time that nodes accept; `None` if they do not report it.
+    /// Oldest time that nodes accept; `None` sends lines of any age.
     pub accepted_since: Option<EventTime>,
     /// Skips older lines, however many there are. Otherwise the import ends if most lines of a chunk are older.
     pub skip_older: bool,
@@ -137,14 +137,9 @@ pub async fn import(
     };
     import.resume().await?;
     loop {
-        let has_ended = source.fill(&mut chunk, |chunk| import.is_full(chunk)).with_context(failed)?;
+        let has_ended = source.fill(&mut chunk, is_full).with_context(failed)?;
         import.selector.report.has_half_line = copy_lacks_line || source.has_half_line();
         if import.skip(&mut chunk) == 0 && chunk.len() > 0 {
-            if import.lacks_pending_lines(&chunk) {
-                // An older copy of a log whose import was interrupted. The newer copy has these lines as well.
-                import.selector.report.known += chunk.len() as u64;
-                break;
-            }
             import.selector.recall_visits(file).with_context(failed)?;
             import.send(&chunk, &mut source).await?;
             chunk.clear();
@@ -192,6 +187,10 @@ pub fn find_own_host(options: &ImportOptions, paths: &[PathBuf]) -> anyhow::Resu
     Ok(())
 }
 
+fn is_full(chunk: &LogChunk) -> bool {
+    chunk.len() >= CHUNK_LINES || chunk.bytes() >= CHUNK_BYTES
+}
+
 struct Import<'a> {
     options: &'a ImportOptions,
     clock: &'a dyn Clock,
@@ -204,28 +203,6 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    /// Returns the pending lines of an earlier release, whose events are not stored.
-    fn unrecorded(&self) -> Option<&Pending> {
-        self.log.pending.as_ref().filter(|pending| pending.events_checksum.is_none())
-    }
-
-    /// Returns true if a chunk is complete. A chunk without stored events gets the same lines again.
-    fn is_full(&self, chunk: &LogChunk) -> bool {
-        let lines = self.read.lines() + chunk.len() as u64;
-        match self.unrecorded() {
-            Some(pending) if self.read.lines() >= self.log.lines => lines >= pending.lines,
-            // Reads no line beyond the known ones, so that the next chunk can end where the pending lines do.
-            Some(_) if lines >= self.log.lines => true,
-            _ => chunk.len() >= CHUNK_LINES || chunk.bytes() >= CHUNK_BYTES,
-        }
-    }
-
-    fn lacks_pending_lines(&self, chunk: &LogChunk) -> bool {
-        // Earlier releases took a half-written line for a line.
-        let lines = self.read.lines() + chunk.len() as u64 + u64::from(self.selector.report.has_half_line);
-        self.unrecorded().is_some_and(|pending| lines < pending.lines)
-    }
-
     /// Removes lines that are counted already from the beginning of a chunk, and returns their number.
     fn skip(&mut self, chunk: &mut LogChunk) -> usize {
         let mut skipped = 0;
@@ -252,16 +229,8 @@ impl Import<'_> {
     /// Decides the events of a chunk, stores them, and sends them.
     async fn send(&mut self, chunk: &LogChunk, source: &mut LogSource) -> anyhow::Result<()> {
         let now = self.clock.now();
-        let interrupted = self.unrecorded().cloned();
         let too_old = self.selector.report.too_old;
-        let batches = match &interrupted {
-            Some(pending) => {
-                let site = self.log.site_spelling().unwrap_or(&self.options.lines.site);
-                let ago = now.since(EventTime::from_unix_ms(pending.sealed_at_ms));
-                self.selector.select_as_before(chunk, self.read.lines(), site, ago)
-            }
-            None => self.selector.select(chunk, self.read.lines(), source, now),
-        };
+        let batches = self.selector.select(chunk, self.read.lines(), source, now);
         self.settle().await?;
         let batches = batches?;
         for line in chunk.lines() {
@@ -270,17 +239,11 @@ impl Import<'_> {
         }
         if batches.events.is_empty() {
             // Unusable lines alone are not marked as imported: the log may have another format, which the user names the next time.
-            let is_decided = self.selector.report.too_old > too_old || interrupted.is_some();
+            let is_decided = self.selector.report.too_old > too_old;
             return if is_decided { self.log.pass(&self.read) } else { Ok(()) };
         }
-        let lines = self.read.lines();
-        if let Some(pending) = interrupted {
-            self.log.begin(&self.read, Pending { lines, ..pending }, &batches)?;
-            return self.send_again(batches).await;
-        }
         let producer = (self.options.producer)()?.to_string();
-        let pending = Pending { lines, producer, sealed_at_ms: now.as_unix_ms(), events_checksum: None };
-        self.log.begin(&self.read, pending, &batches)?;
+        self.log.begin(&self.read, producer, now.as_unix_ms(), &batches)?;
         self.start(batches).await?;
         // The next lines of a pipe may take long.
         if source.is_pipe() { self.settle().await } else { Ok(()) }
@@ -318,10 +281,7 @@ impl Import<'_> {
         let producer =
             u128::from_str_radix(&pending.producer, 16).map(ProducerId::from_u128).context(damaged)?;
         let sealed_at = EventTime::from_unix_ms(pending.sealed_at_ms);
-        let mut config = ProducerConfig::new(self.options.to.clone());
-        if batches.has_spelled_site {
-            config.keep_params = config.keep_params.with_sites_as_spelled();
-        }
+        let config = ProducerConfig::new(self.options.to.clone());
         let mut sender = LogSender::connect(config, &self.options.dial, producer).await?;
         sender.send_batches(batches, sealed_at).await?;
         self.in_flight = Some((sender, sealed_at));

@@ -49,14 +49,6 @@ pub(super) struct LineSelector<'a> {
     pub(super) report: ImportReport,
 }
 
-/// Circumstances in which the lines of a chunk are chosen.
-struct ChunkRules<'a> {
-    site: &'a str,
-    accepted_since: Option<EventTime>,
-    /// Present time, and the source of the later lines. `None` if an earlier release has checked the chunk, and has seen no later line.
-    new: Option<(EventTime, &'a mut LogSource)>,
-}
-
 impl<'a> LineSelector<'a> {
     pub(super) fn new(options: &'a ImportOptions, had_own_host: bool) -> anyhow::Result<Self> {
         let mut hosts = LogHosts::new(&options.lines);
@@ -128,55 +120,27 @@ impl<'a> LineSelector<'a> {
         source: &mut LogSource,
         now: EventTime,
     ) -> anyhow::Result<ChunkBatches> {
-        let ImportOptions { lines, accepted_since, .. } = self.options;
-        let rules =
-            ChunkRules { site: &lines.site, accepted_since: *accepted_since, new: Some((now, source)) };
-        self.select_by(chunk, earlier, rules)
-    }
-
-    /// Returns the events that an earlier release has made of these lines some time `ago`. It has recorded no decision, so this assumes the same
-    /// flags and settings.
-    pub(super) fn select_as_before(
-        &mut self,
-        chunk: &LogChunk,
-        earlier: u64,
-        site: &str,
-        ago: Duration,
-    ) -> anyhow::Result<ChunkBatches> {
-        let accepted_since = self.options.accepted_since.map(|since| since.minus(ago));
-        let batches = self.select_by(chunk, earlier, ChunkRules { site, accepted_since, new: None })?;
-        Ok(ChunkBatches { has_spelled_site: true, ..batches })
-    }
-
-    fn select_by(
-        &mut self,
-        chunk: &LogChunk,
-        earlier: u64,
-        mut rules: ChunkRules<'_>,
-    ) -> anyhow::Result<ChunkBatches> {
-        let site = Bytes::copy_from_slice(rules.site.as_bytes());
+        let site = Bytes::copy_from_slice(self.options.lines.site.as_bytes());
         self.report.hosts.look_ahead_again();
         let mut events = Vec::with_capacity(chunk.len());
         let mut has_checked_zone = self.options.lines.timezone.is_some();
-        let mut has_checked_age = self.options.skip_older || rules.new.is_none();
+        let mut has_checked_age = self.options.skip_older;
         for (at, line) in chunk.lines().enumerate() {
             let number = earlier + at as u64 + 1;
             let parsed = line.and_then(|line| self.parser.parse(line));
             if let Ok(Some(event)) = &parsed
-                && !self.admits_host(event, chunk, at, &mut rules)?
+                && !self.admits_host(event, chunk, at, source)?
             {
                 self.report.tally.add_other_host();
                 continue;
             }
             self.report.tally.add(number, line.unwrap_or_default(), &parsed);
             let Ok(Some(event)) = parsed else { continue };
-            if !event.has_zone
-                && let Some((now, _)) = rules.new
-                && !std::mem::replace(&mut has_checked_zone, true)
-            {
+            if !event.has_zone && !std::mem::replace(&mut has_checked_zone, true) {
                 self.check_timezone(&event, chunk, at, now)?;
             }
-            let Some(since) = rules.accepted_since.filter(|since| event.time_ms < since.as_unix_ms()) else {
+            let Some(since) = self.options.accepted_since.filter(|since| event.time_ms < since.as_unix_ms())
+            else {
                 events.push(event.to_event(&site));
                 continue;
             };
@@ -197,7 +161,7 @@ impl<'a> LineSelector<'a> {
         event: &LogEvent<'_>,
         chunk: &LogChunk,
         at: usize,
-        rules: &mut ChunkRules<'_>,
+        source: &mut LogSource,
     ) -> io::Result<bool> {
         let mut failure = None;
         let is_admitted = self.report.hosts.admits(&event.host, |hosts| {
@@ -207,7 +171,6 @@ impl<'a> LineSelector<'a> {
             if chunk.lines().skip(at + 1).flatten().any(&mut is_own) {
                 return true;
             }
-            let Some((_, source)) = &mut rules.new else { return false };
             source.can_search_after(chunk)
                 && !std::mem::replace(&mut self.has_searched_host, true)
                 && source.search(is_own).map_err(|error| failure = Some(error)).unwrap_or(false)
