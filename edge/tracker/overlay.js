@@ -3,8 +3,8 @@
 // It sends its links to a window of the dashboard, and draws the reply (coordinator/dashboard/src/views/links/overlay.ts). It has no token and makes no request,
 // and it uses neither HTML text nor style sheets, so that content security policies allow it.
 (() => {
-  /** @typedef {{ text: string, short?: string, hint: string, mark: "more" | "less" | "" }} Label */
-  /** @typedef {{ summary: string, notes: string[], spots?: (Label & { place: number, href: string })[], labels: Record<string, Label>, missing: { href: string, title: string, text: string }[] }} Report */
+  /** @typedef {{ text: string, short: string, hint: string, mark: "more" | "less" | "" }} Label */
+  /** @typedef {{ summary: string, notes: string[], spots: (Label & { place: number, href: string })[], missing: { href: string, title: string, text: string }[] }} Report */
   const ID = "tidemark-overlay";
   const ASK_MS = 2_000;
   const SILENCE_MS = 10_000;
@@ -61,7 +61,7 @@
   function ask() {
     if (!host.isConnected) return end();
     if (Date.now() - answeredAt > SILENCE_MS && !document.hidden) {
-      show({ summary: "The dashboard does not answer", notes: ["Keep its tab open and signed in, and open the overlay from there again."], labels: {}, missing: [] });
+      show({ summary: "The dashboard does not answer", notes: ["Keep its tab open and signed in, and open the overlay from there again."], spots: [], missing: [] });
     }
     const canonical = document.querySelector("link[rel=canonical]")?.["href"] ?? "";
     const page = canonical.startsWith(`${location.origin}/`) ? canonical : location.href;
@@ -95,13 +95,10 @@
     summary.textContent = `Tidemark: ${report.summary}`;
     showDetails(report);
     const links = ownLinks();
-    // A dashboard of 0.3.0 has one label for each address.
-    const minor = new Set(report.spots ? [] : minorPlaces(links));
-    const spots = report.spots ?? Object.entries(report.labels).map(([href, label]) => ({ ...label, href, place: 1 + links.findIndex((link, index) => link.href === href && !minor.has(index + 1)) }));
     // The page may have changed since the question.
-    const current = spots.filter(({ place, href }) => links[place - 1]?.href === href);
+    const current = report.spots.filter(({ place, href }) => links[place - 1]?.href === href);
     layer.replaceChildren();
-    labelled = current.map(({ place, href, text, short = text, hint, mark }) => {
+    labelled = current.map(({ place, href, text, short, hint, mark }) => {
       const look = `color:#fff;background:${COLOURS[mark]};font-size:12px;line-height:16px;font-weight:600;padding:0 5px;border-radius:8px;white-space:nowrap;`;
       const label = add(layer, "span", `${FONT}${look}position:absolute;left:0;top:0;pointer-events:auto`);
       label.title = hint;

@@ -1,4 +1,4 @@
-// Bookmarks of earlier releases in a browser. unit/bookmarks.spec.ts has all their parameters.
+// Bookmarks in a browser. unit/bookmarks.spec.ts has all their parameters.
 
 import { expect, test } from "@playwright/test";
 import { SITE, TestCluster } from "../support/cluster";
@@ -35,10 +35,10 @@ test("a browser shows the lists and orders of bookmarks", async ({ page }) => {
   const tab = (name: RegExp) => page.getByRole("button", { name, pressed: true });
   for (const [bookmark, shown] of [
     [
-      "panel.others=status&panel.content=currency&panel.pages=rising&panel.visits=exit",
+      "panel.devices=status&panel.content=currency&panel.pages=rising&panel.visits=exit",
       [row("status", "200"), row("currency", "points"), tab(/rising/i), tab(/exit/i)],
     ],
-    ["view=url&url=/a&panel.others=request&panel.content=section", [row("request", "page"), row("section", "News")]],
+    ["view=url&url=/a&panel.devices=request", [row("request", "page")]],
     [
       "view=authors&panel.authors=section&panel.order=visitors",
       [tab(/sections/i), page.locator("[aria-sort=ascending]", { hasText: "Visitors" })],

@@ -94,8 +94,8 @@ test("a guest sees one author, also in a frame of the named website, until the l
     "url&url=/ann": "Harbour opens",
     "url&url=/ann&where.city=Kiel": "This story against the usual",
     authors: "New stories",
-    days: "Harbour opens",
-    places: "Germany",
+    "traffic&range=today&versus=week": "Harbour opens",
+    "traffic&panel.places=map": "Germany",
   })) {
     await guest.goto(`${link}?view=${view}`);
     await expect(guest.getByRole("main")).toContainText(shown);

@@ -17,7 +17,7 @@ export const VIEWS = [
   "board",
   "events",
   "compare",
-  "days",
+  "traffic&range=today&versus=week",
   "links",
   "authors",
   "check",
@@ -105,7 +105,7 @@ export class Dashboard {
       events: "[data-testid=event]",
       compare: ".compare-form",
       check: "[data-testid=event]",
-      days: ".uplot",
+      "traffic&range=today&versus=week": ".uplot",
       links: "[data-testid=link-figures]",
       authors: "[data-testid=facts]",
     }[this.view];

@@ -6,8 +6,8 @@ import { READING_NOW, READING_TIME, measureTitle } from "../../src/text/measures
 
 const ROOT = new URL("../../../../", import.meta.url);
 const FOLDERS = ["coordinator/dashboard/src/", "extensions/alerts/src/", "docs/"];
-/** Saved files keep their released headings, and three pages of the manual say so. */
-const EXEMPT = /^gen\/|spreadsheet\.ts$|^(changelog|glossary|older-releases)\.md$/;
+/** Saved files keep their headings, and two pages of the manual say so. */
+const EXEMPT = /^gen\/|spreadsheet\.ts$|^(changelog|glossary)\.md$/;
 const FORMER =
   /(visitors?|readers?|read)\W* right now|[">*]Right now|[">*]Readers["<*]|[Tt]ime per view|[Tt]ime spent(?! on verif)|[Ee]ngaged time|Slow loads/;
 

@@ -83,7 +83,7 @@ test("Sources are those of visits in every view, and of single views if events h
   ]);
   await useAssets(page);
   const sources = page.getByRole("region", { name: "Sources", exact: true });
-  for (const view of ["now", "days", "url&url=/thanks", "traffic"]) {
+  for (const view of ["now", "traffic&range=today&versus=week", "url&url=/thanks", "traffic"]) {
     await page.goto(cluster.url(`/?site=posted.example&view=${view}`));
     await expect(sources, view).toContainText("Bing1");
     await page.goto(cluster.url(`/?site=${visit.site}&view=${view}`));
@@ -94,7 +94,7 @@ test("Sources are those of visits in every view, and of single views if events h
   await expect(sources).toContainText("Views without a visit: 1.");
   await sources.getByTestId("entry").first().click();
   await expect(page).toHaveURL(/where\.visit_source=Google/);
-  await page.goto(cluster.url(`/?site=${visit.site}&view=days`));
+  await page.goto(cluster.url(`/?site=${visit.site}&view=traffic&range=today&versus=week`));
   await expect(sources).toContainText("Views without a visit: 1.");
 });
 
@@ -106,7 +106,7 @@ test("a payment provider is not the source of a direct visit", async ({ page }) 
     { ...visit, url: "/thanks", dimensions, values: { visit_view: 1 } },
   ]);
   await useAssets(page);
-  for (const view of ["now", "days", "traffic", "board"]) {
+  for (const view of ["now", "traffic&range=today&versus=week", "traffic", "board"]) {
     await page.goto(cluster.url(`/?site=${visit.site}&view=${view}`));
     await expect(page.getByRole("region", { name: "Sources", exact: true }), view).toContainText("Direct or unknown2");
     await expect(page.getByText("pay.example"), view).toHaveCount(0);

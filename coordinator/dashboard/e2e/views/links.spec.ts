@@ -205,7 +205,7 @@ test.describe("a news site", () => {
     await page.context().close();
   });
 
-  test("the overlay skips an invalid address from a dashboard of an earlier release", async () => {
+  test("the overlay skips an invalid address", async () => {
     const dashboard = await openLinks();
     const missing = ["//", "/kept"].map((href) => ({ href, title: href, text: "" }));
     await dashboard.evaluate(
@@ -214,12 +214,13 @@ test.describe("a news site", () => {
           "message",
           (event) => {
             event.stopImmediatePropagation();
+            const href = `${event.origin}/story/1?from=home`;
             event.source?.postMessage(
               {
                 tidemark: "report",
                 summary: "",
                 notes: [],
-                labels: { [`${event.origin}/story/1?from=home`]: { text: "7", hint: "", mark: "" } },
+                spots: [{ place: 1 + event.data.links.indexOf(href), href, text: "7", short: "7", hint: "", mark: "" }],
                 missing,
               },
               { targetOrigin: event.origin },

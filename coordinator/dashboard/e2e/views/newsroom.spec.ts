@@ -71,7 +71,7 @@ test("a day after an exceptional one is good in the figures, the chart and on th
 });
 
 test("today stands beside a day of two weeks ago, hour by hour", async ({ page }) => {
-  await open(page, `view=days&versus=${localDate(14)}`);
+  await open(page, `view=traffic&range=today&versus=${localDate(14)}`);
   await expect(page.getByLabel("Figures")).toContainText("Views315▲ up 186% from 110");
   await expect(page.getByTestId("chart").getByRole("img")).toHaveAccessibleName(/A second line shows \d/);
 });

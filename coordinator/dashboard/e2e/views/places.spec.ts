@@ -35,7 +35,7 @@ function entry(page: Page, value: string) {
 }
 
 test("a click on the map shows the subdivisions and cities of a country, live", async ({ page }) => {
-  await open(page, "view=places");
+  await open(page, "view=traffic&panel.places=map");
   await expect(names(page, "subdivision")).toHaveText(["California, United States", "São Paulo, Brazil", "Unknown"]);
   await expect(page.locator("[data-country][style*=accent]")).toHaveCount(3);
   await expect(page.locator(".world")).toBeInViewport();
@@ -72,7 +72,7 @@ test("the map loads only with its tab, follows filters and range, and has no emp
 
   await open(
     page,
-    `view=places&range=${Array(2)
+    `view=traffic&panel.places=map&range=${Array(2)
       .fill(new Date(Date.now() - 3 * 86_400_000).toISOString().slice(0, 10))
       .join("..")}`,
   );
@@ -83,7 +83,7 @@ test("the map loads only with its tab, follows filters and range, and has no emp
 test("the lists work if the map and the names cannot be loaded", async ({ page }) => {
   await useAssets(page);
   await page.route(/assets\/.*\.json/, (route) => route.abort());
-  await page.goto(cluster.url(`/?site=${SITE}&view=places`));
+  await page.goto(cluster.url(`/?site=${SITE}&view=traffic&panel.places=map`));
   await expect(page.getByText("The map cannot be loaded")).toBeVisible();
   await entry(page, "US").press("Enter");
   await expect(names(page, "subdivision")).toHaveText(["CA, United States"]);

@@ -24,7 +24,7 @@ const VIEWS = {
   "view=goals&range=1y&where.author=Ann+Lee": ["[data-testid=goal-author]"],
   "view=authors&range=1y": ["[data-testid=author-row]"],
   "view=links": ["[data-testid=rising]"],
-  "view=days": ["[data-testid=earlier-pages]"],
+  "view=traffic&range=today&versus=week": ["[data-testid=earlier-pages]"],
   "view=board": [".verdict"],
 };
 const MANUAL = new URL("../../../../docs/views.md", import.meta.url);

@@ -107,7 +107,8 @@ for (const width of [1440, 390]) {
     // The section has too few stories. The site has the same eleven, because /hit is too young.
     await expect(usual).toContainText(/Weaker than usual3 views.*9 to 36\..*11 other stories of the site/);
 
-    await open(page, `view=days&day=${new Date(YESTERDAY).toISOString().slice(0, 10)}`, "days.example");
+    const day = new Date(YESTERDAY).toISOString().slice(0, 10);
+    await open(page, `view=traffic&range=${day}..${day}&versus=week`, "days.example");
     await choose(page.getByTestId("versus"), "Against the usual");
     await expect(page.getByTestId("mark").first()).toHaveText("▼ 60% below usual");
     await expect(page.getByTestId("mark").first()).toHaveAttribute("title", "12. Usual: 17 to 48");
@@ -143,7 +144,7 @@ test("a card without an answer says so", async ({ page }) => {
   await page.route(/Analytics\/Subscribe/, () => undefined);
   await open(page, "view=traffic");
   await expect(page.getByTestId("table-country").getByText("Waiting for the numbers")).toBeVisible();
-  await open(page, "view=days");
+  await open(page, "view=traffic&range=today&versus=week");
   await expect(page.getByRole("region", { name: /over time/ }).getByText("Waiting for the numbers")).toBeVisible();
 });
 

@@ -32,8 +32,6 @@ export interface Stream<Message> {
   onLost: (connection: Connection) => void;
   /** No attempt follows. */
   onRefused: (reason: string) => void;
-  /** Refusal after which another attempt follows nevertheless. */
-  retried?: Code;
   /** Time without a message after which the stream is lost. A connection can hang without an error. */
   silenceMs?: number;
 }
@@ -44,7 +42,7 @@ export function keepOpen<Message>(stream: Stream<Message>): Stop {
   return poll(async (stopped) => {
     const error = await read(stream, backoff, stopped).catch(ConnectError.from);
     if (stopped.aborted) return DONE;
-    const isRetried = error && [Code.ResourceExhausted, stream.retried].includes(error.code);
+    const isRetried = error?.code === Code.ResourceExhausted;
     const reason = error && !isRetried ? refusalOf(error) : undefined;
     if (reason !== undefined) {
       stream.onRefused(reason);

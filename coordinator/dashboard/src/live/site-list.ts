@@ -23,7 +23,6 @@ export async function requestList<Item>(
     .catch(() => undefined);
   const items = reply?.[list];
   if (items) return items;
-  if (response?.status === 404) throw new Error(`the server is too old for shared ${list}`);
   // The message of an outage names servers.
   throw new Error((response?.status === 503 ? undefined : reply?.message) ?? "the server does not answer, try again");
 }

@@ -6,7 +6,7 @@
 // Browsers open at most six connections to a host, so a page has only one stream. When the queries change, the stream
 // is opened again. Unchanged queries resume, and their answers stay on the screen until newer ones arrive.
 
-import { type Client, Code } from "@connectrpc/connect";
+import type { Client } from "@connectrpc/connect";
 import type { Update } from "../gen/tidemark/v1/live_pb";
 import type { Analytics } from "../gen/tidemark/v1/services_pb";
 import { type Answer, answerOf, applyChange, failedAnswer } from "./change";
@@ -111,8 +111,6 @@ export class LiveQueries {
         const subscriptions = asked.map((one) => ({ ...one, resume: this.cache.get(one.key)?.resume ?? "" }));
         return this.client.subscribe({ subscriptions, screen: true }, { signal });
       },
-      // Only a coordinator up to 0.4.0 calls a whole screen invalid. During an upgrade, the next one may be newer.
-      retried: Code.InvalidArgument,
       onMessage: (update) => {
         if (isReplaced()) return;
         this.stopReplaced?.();

@@ -85,10 +85,9 @@ export function panelsOf(
           ["others", has(READERS)],
         ];
   if (panels["places"] === MAP) groups.push(["subdivision", has(["subdivision"])], ["city", has(["city"])]);
-  // A bookmark keeps its list, also if a later release has moved the tab to another panel.
   return groups.flatMap(([name, dimensions], at) => {
     const rows = at > 0 ? ROWS.other : isPage ? ROWS.besideChart : ROWS.besidePages;
-    return choosePanel(name, [...new Set([...dimensions, ...has([panels[name] ?? ""])])], panels, rows);
+    return choosePanel(name, [...new Set(dimensions)], panels, rows);
   });
 }
 

@@ -66,7 +66,6 @@ const NOT_OF_NOW = /^(range|measure|audience|all|panel\.(?!now\.).*)$/;
 
 export function parseAddress(query: string): Address {
   const parameters = new URLSearchParams(query);
-  followMovedViews(parameters);
   const where = new Map<string, string[]>();
   const panels: Record<string, string> = {};
   for (const [name, value] of parameters) {
@@ -79,7 +78,7 @@ export function parseAddress(query: string): Address {
   const versus = parameters.get("versus") ?? "";
   const view = VIEWS.find((view) => view === parameters.get("view")) ?? "now";
   return {
-    // Bookmarks and mails name a range or a table without a view.
+    // Mails name a range without a view.
     view: view === "now" && [...parameters.keys()].some((name) => NOT_OF_NOW.test(name)) ? "traffic" : view,
     site: (parameters.get("site") ?? "").toLowerCase(),
     url: parameters.get("url") ?? "",
@@ -96,23 +95,8 @@ export function parseAddress(query: string): Address {
   };
 }
 
-/** Rewrites the bookmarks of views that are parts of Traffic now. */
-function followMovedViews(parameters: URLSearchParams): void {
-  const view = parameters.get("view");
-  if (view !== "places" && view !== "days") return;
-  parameters.set("view", "traffic");
-  if (view === "days" || parameters.get("measure") !== "visitors") parameters.delete("measure");
-  if (view === "places") parameters.set(`${PANEL}places`, "map");
-  else {
-    const dates = [validDate(parameters.get("versus")), validDate(parameters.get("day"))];
-    const [earlier, later] = dates.every(Boolean) ? dates.sort() : dates;
-    parameters.set("range", later ? `${later}..${later}` : "today");
-    parameters.set("versus", earlier || "week");
-  }
-}
-
-function validDate(text: string | null): string {
-  return text !== null && /^\d{4}-\d\d-\d\d$/.test(text) && !Number.isNaN(Date.parse(text)) ? text : "";
+function validDate(text: string): string {
+  return /^\d{4}-\d\d-\d\d$/.test(text) && !Number.isNaN(Date.parse(text)) ? text : "";
 }
 
 /** Returns the shortest query string for an address. */

@@ -22,7 +22,7 @@ export interface Notes {
   remove: (note: Note) => Promise<void>;
 }
 
-/** Key of the notes that older dashboards have kept in the browser. */
+/** Key of the notes that a browser has stored, and that the cluster may lack. */
 const KEY = "tidemark.notes.";
 const POLL_MS = 10_000;
 

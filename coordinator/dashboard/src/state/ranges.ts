@@ -52,7 +52,7 @@ export interface Range {
 const MINUTE = 60;
 const HOUR = 3_600;
 const DAY = 24 * HOUR;
-/** Age up to which every store has steps of five minutes by default. Older days that 0.1.0 stored lack them. */
+/** Age up to which every store has steps of five minutes by default. Older days that are stored as rows lack them. */
 const FINE_DAYS = 9;
 /** Rounded up to a step, this is always the end of the last step that has ended. */
 const LAST_ENDED_STEP = "-5m";

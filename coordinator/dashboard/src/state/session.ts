@@ -88,7 +88,7 @@ async function fetchSession(): Promise<Session | undefined> {
     if (IS_SHARED_PAGE && response.status === 401) reloadSoon(RETRY_MS);
     // The session of a proxy has ended. The proxy shows its own sign-in only for a whole page.
     if (current !== undefined && (response.type === "opaqueredirect" || response.status === 401)) reloadSoon();
-    // A coordinator of another version, or a proxy that hides the route.
+    // A proxy may hide the route.
     if (response.status === 404) return { state: "open", allSites: true };
     return response.ok ? ((await response.json()) as Session) : undefined;
   } catch {

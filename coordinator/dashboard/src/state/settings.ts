@@ -13,8 +13,6 @@ const CHANGED = "tidemark-settings-changed";
 const RIGHTS_POLL_MS = 60_000;
 const RETRY_MS = 3_000;
 const NO_RIGHTS: Settings = { editorOf: [], ownerOf: [], records: [], fixed: [] };
-/** Settings that a lasting refusal stands for, by its status. Up to 0.5.0, the route is missing and everyone edits. */
-const IMPLIED: Record<number, Settings> = { 403: NO_RIGHTS, 404: { ...NO_RIGHTS, editorOf: ["*"] } };
 
 /** Rights and sites. Undefined until they are known, and without a sign-in. */
 export const Installation = createContext<Settings | undefined>(undefined);
@@ -44,7 +42,7 @@ export function useSettings(site: string, everyMs: number, isNeeded = true) {
     async function renew(stopped: AbortSignal) {
       const reply = await fetchSettings(site).catch((error: SettingsError) => error);
       if (stopped.aborted) return DONE;
-      const settings = reply instanceof Error ? IMPLIED[reply.status] : reply;
+      const settings = reply instanceof Error ? (reply.status === 403 ? NO_RIGHTS : undefined) : reply;
       setProblem(reply instanceof Error ? reply.message : undefined);
       if (settings) setLoaded({ site, settings });
       return settings ? everyMs : RETRY_MS;

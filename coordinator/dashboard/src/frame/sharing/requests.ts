@@ -40,8 +40,6 @@ export async function exchangeLinks(
     signal: AbortSignal.timeout(TIMEOUT_MS),
   };
   const response = await fetch(`v1/shared-links?${new URLSearchParams(parameters)}`, options).catch(() => undefined);
-  if (response?.status === 404 || response?.status === 501)
-    return "Shared links need an upgrade. Ask the person who looks after Tidemark.";
   const reply = await response?.json().catch(() => undefined);
   if (!response || !reply || response.status >= 500)
     return "Tidemark does not answer at the moment. Try again in a minute.";

@@ -76,7 +76,6 @@ async function answerOverlay({ source, origin, data }: MessageEvent): Promise<vo
       summary: "No numbers at the moment",
       notes: [refusalOf(error) ?? "The dashboard cannot reach its server."],
       spots: [],
-      labels: {},
       missing: [],
     };
   }

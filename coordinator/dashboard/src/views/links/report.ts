@@ -42,8 +42,6 @@ export interface Report {
   summary: string;
   notes: string[];
   spots: (Label & { place: number; href: string })[];
-  /** By the address of the link, for edges and bookmarks of 0.3.0. */
-  labels: Record<string, Label>;
   missing: { href: string; title: string; text: string }[];
 }
 
@@ -78,7 +76,6 @@ export function buildReport(
   const hasFits = isWhole && agrees(targets, byPlace);
   const divided = findSpots(targets, byPlace, minor);
   const spots: Report["spots"] = [];
-  const labels: Report["labels"] = {};
   for (const [index, target] of targets.entries()) {
     const [main = 0] = sortRows(target.places, (place) => byPlace.get(place), "descending");
     if (hasFits) target.fit = readStanding(places.get(main), "link_clicks");
@@ -90,12 +87,6 @@ export function buildReport(
         href: links[spot.place - 1]?.href ?? "",
       });
     }
-    for (const place of target.places)
-      labels[links[place - 1]?.href ?? ""] = buildLabel(
-        target,
-        { place, clicks: target.clicks, links: target.places.length },
-        true,
-      );
   }
 
   const notes = [
@@ -118,7 +109,6 @@ export function buildReport(
     summary: `${clicks} ${since()}${isComplete ? "" : `. ${gap}`}`,
     notes: [...notes, ...describeFits(targets)],
     spots,
-    labels,
     missing: risingStories(answers, (url) => linked.has(url)).map(({ url, title, views }) => ({
       href: url,
       title: shownText(title ?? readableUrl(url)),

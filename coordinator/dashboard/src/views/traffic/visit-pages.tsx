@@ -68,8 +68,7 @@ export function visitTables({ schema, audience, where }: Scope): VisitTable[] {
 }
 
 function tableOf(scope: Scope): VisitTable | undefined {
-  // A bookmark may have only the order of the entry pages.
-  return visitTables(scope).find(({ name }) => name === (scope.panels[PANEL] ?? (isByRate(scope) && "entry")));
+  return visitTables(scope).find(({ name }) => name === scope.panels[PANEL]);
 }
 
 function isByRate({ panels }: Scope): boolean {
