@@ -24,7 +24,6 @@ pub(crate) struct NodeOptions {
     /// Node to connect to, as URL or host:port
     #[arg(
         long = "node",
-        alias = "to",
         value_name = "URL",
         value_parser = values::server,
         default_value = DEFAULT_NODE,
@@ -42,7 +41,6 @@ pub(crate) struct NodesOption {
     /// Nodes to send to, separated by commas; one node of a cluster is enough
     #[arg(
         long = "node",
-        alias = "to",
         value_name = "URL",
         value_parser = values::server,
         value_delimiter = ',',

@@ -30,7 +30,7 @@ const OLD: [&str; 2] = ["--keep-days", "20years"];
 impl Node {
     /// Runs a command on text from a pipe.
     fn pipe(&self, command: &str, text: &str, site: &str, flags: &[&str]) -> Output {
-        let mut command = tidemark(&[command, "-", "--site", site, "--to", &self.address]);
+        let mut command = tidemark(&[command, "-", "--site", site, "--node", &self.address]);
         let command = command.args(flags).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
         child.stdin.take().unwrap().write_all(text.as_bytes()).unwrap();
@@ -40,14 +40,14 @@ impl Node {
     /// Imports files, and returns the report of the last one.
     fn import(&self, files: &[&Path], site: &str) -> Value {
         let files = files.iter().map(|file| file.to_str().unwrap());
-        let flags = ["--site", site, "--to", &self.address, "--json"];
+        let flags = ["--site", site, "--node", &self.address, "--json"];
         let output = run(&["import"].into_iter().chain(files).chain(flags).collect::<Vec<_>>());
         serde_json::from_str(stdout(&output).lines().last().unwrap()).unwrap()
     }
 
     /// Queries the day of the logs, and returns the rows.
     fn ask(&self, site: &str, flags: &[&str]) -> Value {
-        let day = ["--from", "2024-03-12T00:00:00Z", "--to-time", "2024-03-13T00:00:00Z"];
+        let day = ["--from", "2024-03-12T00:00:00Z", "--to", "2024-03-13T00:00:00Z"];
         let query = ["query", "--site", site, "--at", &self.coordinator, "--json"];
         let output = run(&query.iter().chain(&day).chain(flags).copied().collect::<Vec<_>>());
         let answer: Value = serde_json::from_str(&stdout(&output)).unwrap();
@@ -161,7 +161,7 @@ fn a_line_counts_once_however_often_its_log_is_imported() {
     let own = file("own.log", piped.as_bytes());
     let path = own.to_str().unwrap();
     let to = node.address.as_str();
-    let import = ["import", path, "--site", "own.example", "--to", to];
+    let import = ["import", path, "--site", "own.example", "--node", to];
     assert_eq!(run(&import).status.code(), Some(1));
     let format = r#"%h|%l|%u|%t|"%r"|%>s|%b|"%{Referer}i"|"%{User-agent}i""#;
     stdout(&run(&[&import[..], &["--log-format", format]].concat()));
@@ -309,7 +309,7 @@ fn a_replay_to_a_coordinator_asks_for_a_node() {
     let log = tempfile::NamedTempFile::new().unwrap();
     fs::write(log.path(), combined(1, "", "")).unwrap();
     let output =
-        run(&["replay", log.path().to_str().unwrap(), "--site", "a.example", "--to", &node.coordinator]);
+        run(&["replay", log.path().to_str().unwrap(), "--site", "a.example", "--node", &node.coordinator]);
     assert!(stderr(&output).contains("is the port of a coordinator"), "{}", stderr(&output));
 }
 

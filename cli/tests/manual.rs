@@ -46,20 +46,8 @@ fn an_installed_program_prints_the_manual_beside_it() {
 }
 
 #[test]
-fn names_of_released_manuals_lead_to_their_subjects() {
-    let names = [
-        ("README", "# Tidemark\n"),
-        ("docs/trackers.md", "## Keep its tracker\n"),
-        ("trackers#what-counts", "### What counts\n"),
-        ("docs/history.md#Restore", "## Restore\n"),
-        ("../docs/decisions/README.md", "# Design decisions\n"),
-        ("decisions/0037-fixed-shard-count", "## 37. "),
-        ("bench/README.md", "# Benchmarks\n"),
-    ];
-    for (name, start) in names {
-        assert!(stdout(&run(&["docs", name])).starts_with(start), "{name}");
-    }
-    assert!(!stdout(&run(&["docs"])).contains("  trackers"));
+fn the_readme_is_that_of_the_project() {
+    assert!(stdout(&run(&["docs", "README"])).starts_with("# Tidemark\n"));
 }
 
 #[test]

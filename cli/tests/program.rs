@@ -22,7 +22,7 @@ fn single(flags: &[&str]) -> (Server, String, String) {
 fn a_replayed_log_gives_the_numbers_of_an_independent_count() {
     let (mut server, node, coordinator) = single(&["--accept-late", "20years"]);
     let report =
-        stdout(&run(&["replay", SAMPLE, "--site", "example.com", "--keep-time", "--to", &node, "--json"]));
+        stdout(&run(&["replay", SAMPLE, "--site", "example.com", "--keep-time", "--node", &node, "--json"]));
     let report: serde_json::Value = serde_json::from_str(&report).unwrap();
     let expected = std::fs::read_to_string(SAMPLE.replace(".log", ".answers.json")).unwrap();
     let expected: serde_json::Value = serde_json::from_str(&expected).unwrap();
@@ -44,7 +44,7 @@ fn a_replayed_log_gives_the_numbers_of_an_independent_count() {
         "--json",
         "--from",
         "2024-03-01T00:00:00Z",
-        "--to-time",
+        "--to",
         "2024-04-01T00:00:00Z",
     ];
     let answer = stdout(&run(&query));
@@ -66,7 +66,7 @@ fn a_replayed_log_gives_the_numbers_of_an_independent_count() {
 #[test]
 fn events_that_are_too_old_for_the_node_come_with_a_hint() {
     let (_server, node, _) = single(&[]);
-    let output = run(&["replay", SAMPLE, "--site", "example.com", "--keep-time", "--to", &node]);
+    let output = run(&["replay", SAMPLE, "--site", "example.com", "--keep-time", "--node", &node]);
     assert!(stdout(&output).contains("too_late"), "{}", stdout(&output));
     assert!(stderr(&output).contains("--accept-late"), "{}", stderr(&output));
 }
@@ -74,11 +74,11 @@ fn events_that_are_too_old_for_the_node_come_with_a_hint() {
 #[test]
 fn members_are_listed_with_their_shards() {
     let (_server, node, coordinator) = single(&["--id", "n1", "--shards", "16"]);
-    let text = stdout(&run(&["members", "--to", &node]));
+    let text = stdout(&run(&["members", "--node", &node]));
     assert!(text.contains("n1") && text.contains("16") && text.contains("1 member\n"), "{text}");
-    let text = stdout(&run(&["placement", "--to", &node]));
+    let text = stdout(&run(&["placement", "--node", &node]));
     assert!(text.contains("n1 owns 16 shards, 16 of them as the first owner"), "{text}");
-    let output = run(&["members", "--to", &coordinator]);
+    let output = run(&["members", "--node", &coordinator]);
     assert_eq!(output.status.code(), Some(1));
     assert!(stderr(&output).contains("a coordinator is not a node"), "{}", stderr(&output));
 }
@@ -86,7 +86,7 @@ fn members_are_listed_with_their_shards() {
 #[test]
 fn a_node_that_is_drained_stops_and_ends_with_0() {
     let (mut server, node, _) = single(&["--id", "n1"]);
-    let text = stdout(&run(&["drain", "--to", &node]));
+    let text = stdout(&run(&["drain", "--node", &node]));
     assert!(text.contains("hands over its uncommitted events"), "{text}");
     assert_eq!(server.exit_code(), 0);
 }
@@ -128,9 +128,9 @@ fn an_invalid_query_exits_with_2_and_a_missing_server_with_1_and_each_names_a_re
     }
     for (arguments, hint) in [
         (&["query", "--site", "s.de", "--at", "127.0.0.1:1"][..], "tidemark demo"),
-        (&["members", "--to", "127.0.0.1:1"][..], "--node"),
+        (&["members", "--node", "127.0.0.1:1"][..], "--node"),
         (&["receipt", "--site", "s.de", "--since", "1h", "--node", "127.0.0.1:1"][..], "--node"),
-        (&["replay", SAMPLE, "--site", "s.de", "--to", "127.0.0.1:1"][..], "--node"),
+        (&["replay", SAMPLE, "--site", "s.de", "--node", "127.0.0.1:1"][..], "--node"),
         (&["replay", "/no/such.log", "--site", "s.de"][..], "/no/such.log"),
     ] {
         let output = run(arguments);
@@ -176,8 +176,16 @@ fn a_second_ctrl_c_does_not_wait_for_running_requests() {
 fn an_open_stream_does_not_keep_a_node_from_stopping() {
     let (mut server, node, coordinator) = single(&[]);
     // A replay at the original speed keeps its stream open for hours.
-    let _replay =
-        Server::start(tidemark(&["replay", SAMPLE, "--site", "example.com", "--to", &node, "--speed", "1"]));
+    let _replay = Server::start(tidemark(&[
+        "replay",
+        SAMPLE,
+        "--site",
+        "example.com",
+        "--node",
+        &node,
+        "--speed",
+        "1",
+    ]));
     let deadline = Instant::now() + Duration::from_secs(20);
     let question = ["query", "--site", "example.com", "--since", "7d", "--at", &coordinator, "--json"];
     while stdout(&run(&question)).contains("\"rows\":[]") {

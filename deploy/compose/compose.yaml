@@ -43,7 +43,7 @@ x-node-settings: &node-settings
 # Calls the node with the admin's token, and verifies its certificate. Failures do not count during the start, when the node may still read
 # its journal.
 x-node-health: &node-health
-  test: [CMD, tidemark, members, --to, "https://localhost:7100", --ca, /secrets/clients/ca.crt, --token-file, /secrets/clients/admin]
+  test: [CMD, tidemark, members, --node, "https://localhost:7100", --ca, /secrets/clients/ca.crt, --token-file, /secrets/clients/admin]
   interval: 5s
   timeout: 5s
   start_period: 1h

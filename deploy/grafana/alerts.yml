@@ -32,7 +32,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Members have been running several versions for six hours.
-          description: An upgrade is incomplete. Finish it, or roll it back.
+          description: An upgrade is incomplete. Finish it.
           runbook: docs/runbook.md#tidemarkversionsmixed
 
       - alert: TidemarkNotJudged
@@ -41,7 +41,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: No coordinator reports the health of the cluster, so the other alerts cannot fire.
-          description: Scrape the HTTP port of a coordinator of this release, also with `node --single`.
+          description: Scrape the HTTP port of a coordinator, also with `node --single`.
           runbook: docs/runbook.md#tidemarknotjudged
 
       # Made from the table of conditions by `TIDEMARK_WRITE=1 cargo test -p tidemark-tests --test all generated`. Do not edit below.

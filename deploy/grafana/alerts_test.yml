@@ -72,7 +72,7 @@ tests:
           - exp_labels: { severity: ticket }
             exp_annotations:
               summary: "Members have been running several versions for six hours."
-              description: "An upgrade is incomplete. Finish it, or roll it back."
+              description: "An upgrade is incomplete. Finish it."
               runbook: "docs/runbook.md#tidemarkversionsmixed"
 
   - name: a coordinator that is no longer scraped
@@ -87,7 +87,7 @@ tests:
           - exp_labels: { severity: page }
             exp_annotations:
               summary: No coordinator reports the health of the cluster, so the other alerts cannot fire.
-              description: Scrape the HTTP port of a coordinator of this release, also with `node --single`.
+              description: Scrape the HTTP port of a coordinator, also with `node --single`.
               runbook: docs/runbook.md#tidemarknotjudged
 
   # Made from the table of conditions by `TIDEMARK_WRITE=1 cargo test -p tidemark-tests --test all generated`. Do not edit below.

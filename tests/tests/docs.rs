@@ -210,17 +210,15 @@ fn documents_describe_the_present() {
 }
 
 #[test]
-fn older_releases_stay_on_their_own_pages() {
-    // The reference of the API repeats the comments of fields that only old members set.
-    let exempt = ["changelog.md", "older-releases.md", "releases.md", "api.md"];
+fn only_the_changelog_names_old_releases() {
     let mut pages = Vec::new();
     collect(&repository().join("docs"), "md", &mut pages);
     pages.retain(|page| {
         let text = fs::read_to_string(page).unwrap();
-        !exempt.iter().any(|name| page.ends_with(name))
-            && (text.contains(" 0.1.0") || text.contains(" 0.3.0"))
+        !page.ends_with("changelog.md")
+            && [" 0.1.0", " 0.3.0", " 0.4.0", " 0.5.0"].iter().any(|release| text.contains(release))
     });
-    assert!(pages.is_empty(), "move what concerns older releases to docs/older-releases.md: {pages:?}");
+    assert!(pages.is_empty(), "move what concerns old releases to docs/changelog.md: {pages:?}");
 }
 
 #[test]

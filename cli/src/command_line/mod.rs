@@ -170,6 +170,8 @@ pub(crate) enum Command {
     /// Print what runs, what it costs, and when the disks will be full
     Status(StatusOptions),
     /// List nodes and coordinators with their state, shards and lag
+    // The health checks in users' copies of deploy/compose/compose.yaml name the node with --to.
+    #[command(mut_args(|arg| if arg.get_long() == Some("node") { arg.alias("to") } else { arg }))]
     Members(MembersOptions),
     /// Find problems of a running cluster, and suggest remedies
     Doctor(DoctorOptions),
@@ -466,8 +468,8 @@ mod tests {
         assert_eq!(with(&node, "TIDEMARK_CLUSTER_KEY", "sixteen characters\n"), node);
         let given = ["tidemark", "node", "--tls", "mine"];
         assert_eq!(with(&given, "TIDEMARK_TLS", "certs\n"), given);
-        let earlier_name = ["tidemark", "members", "--to", "node-1:7100"];
-        assert_eq!(with(&earlier_name, "TIDEMARK_TO", "node-2:7100\n"), earlier_name);
+        let alias = ["tidemark", "edge", "--node", "node-1:7100"];
+        assert_eq!(with(&alias, "TIDEMARK_TO", "node-2:7100\n"), alias);
         let token = ["tidemark", "token", "list"];
         assert_eq!(with(&token, "TIDEMARK_TOKENS", "t\r\n"), ["tidemark", "token", "list", "--tokens=t"]);
         assert_eq!(with(&["tidemark"], "TIDEMARK_TLS", "certs\n"), ["tidemark"]);
@@ -484,7 +486,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_names_its_node_alike_and_keeps_the_earlier_name() {
+    fn every_command_names_its_node_alike() {
         let line = |line: &str| command().try_get_matches_from(line.split(' ')).map(|_| ()).unwrap();
         for name in [
             "members",
@@ -497,8 +499,8 @@ mod tests {
             "replay --site s.de a.log",
         ] {
             line(&format!("tidemark {name} --node node-1:7100"));
-            line(&format!("tidemark {name} --to node-1:7100"));
         }
+        line("tidemark members --to node-1:7100");
         // Here --to is the end of the range.
         line("tidemark receipt --site s.de --from today --to now --node node-1:7100");
     }

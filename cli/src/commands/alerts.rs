@@ -104,7 +104,6 @@ async fn send(options: &AlertsOptions) -> anyhow::Result<TestReport> {
         reply.json::<Refusal>().await.map_or_else(|_| status.to_string(), |refusal| refusal.message);
     match status {
         StatusCode::BAD_REQUEST => Err(UsageError::new(message).into()),
-        StatusCode::NOT_FOUND => anyhow::bail!("{address} cannot send tests: upgrade the coordinator"),
         _ => anyhow::bail!("{address} refused the test: {message}"),
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct EventsOptions {
     from: Option<String>,
 
     /// End of the range (exclusive), in the same formats [default: none]
-    #[arg(long, alias = "to-time", value_name = "TIME", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to: Option<String>,
 
     /// Filter events, as in `tidemark query`; also by kind: kind=purchase

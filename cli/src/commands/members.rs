@@ -214,7 +214,7 @@ mod tests {
             role: "node".into(),
             state: state.into(),
             address: format!("10.0.0.1:{id}"),
-            version: "0.1.0".into(),
+            version: "1.0.0".into(),
             status,
             ..v1::Member::default()
         }
@@ -238,8 +238,8 @@ mod tests {
         let expected = "
  member  role  state                    address     shards  ready   behind       uncommitted  version
 ─────────────────────────────────────────────────────────────────────────────────────────────────────
- 1       node  joining                  10.0.0.1:1       3      2  1 block  12 blocks, 5m 1s  0.1.0
- 2       node  active, does not answer  10.0.0.1:2                                            0.1.0
+ 1       node  joining                  10.0.0.1:1       3      2  1 block  12 blocks, 5m 1s  1.0.0
+ 2       node  active, does not answer  10.0.0.1:2                                            1.0.0
 
 2 members
 Missing, left without draining: n9. Start them, or give one up with --forget NAME. `tidemark status` says if they may hold the only copy of some events.

@@ -57,7 +57,7 @@ pub(crate) struct MakeTokenOptions {
 
     /// Rights of the token, separated by commas: ingest, view, query, events, admin
     ///
-    /// view reads all numbers. query also changes goals, notes and shared links. Members of 0.5.0 cannot read a file with the scope view.
+    /// view reads all numbers. query also changes goals, notes and shared links.
     #[arg(long, value_name = "SCOPE", value_delimiter = ',', required = true)]
     scope: Vec<Scope>,
 

@@ -3,8 +3,6 @@
 //! Owns: the log's format. In JSON each line is an object, also that of a failure or panic.
 //! Does not own: the messages, the filter (a setting).
 
-mod aliases;
-
 use crate::commands::manual;
 use crate::settings::LogFormat;
 use opentelemetry_sdk::trace::SdkTracer;
@@ -25,7 +23,7 @@ type SpanLayer = Option<OpenTelemetryLayer<Registry, SdkTracer>>;
 static SPANS: OnceLock<Handle<SpanLayer, Registry>> = OnceLock::new();
 
 pub(crate) fn start(filter: &str, format: LogFormat) -> anyhow::Result<()> {
-    let filter = EnvFilter::try_new(aliases::expand(filter))?;
+    let filter = EnvFilter::try_new(filter)?;
     let (spans, handle) = reload::Layer::new(SpanLayer::None);
     let spans = spans.with_filter(Targets::new().with_target(SPAN_TARGET, LevelFilter::DEBUG));
     let registry = Registry::default().with(spans);

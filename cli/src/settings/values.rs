@@ -101,7 +101,7 @@ pub(crate) fn site(text: &str) -> Result<String, String> {
     site.map_err(|_| format!("{text:?} is not a site: give a host name, like example.com"))
 }
 
-/// Parses a site, and keeps its spelling: links need it, and earlier releases know a site only by it.
+/// Parses a site, and keeps its spelling: links need it, and so do the hashes of imported visitors.
 pub(crate) fn site_spelling(text: &str) -> Result<String, String> {
     site(text).map(|name| canonical::site_spelling(text).map_or(name, Cow::into_owned))
 }

@@ -117,14 +117,3 @@ pub(crate) fn of_body(error: impl Into<ApiError>) -> ApiError {
 pub(crate) fn may_repeat(refusal: &ApiError) -> bool {
     refusal.retry_after.is_some() || refusal.status.is_server_error()
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn released_coordinators_tell_a_wrong_origin_from_an_unknown_site() {
-        assert_eq!(origin().cause, Some(Cause::from_released_text(&origin().message)));
-        assert!(!unknown_site().message.contains("origin"));
-    }
-}

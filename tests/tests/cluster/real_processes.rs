@@ -40,10 +40,10 @@ async fn a_log_replayed_into_a_single_node_gives_its_answers_on_the_command_line
     let site = "sample.example";
     let log = KnownLog::sample();
     let path = log.path.to_str().unwrap();
-    json_of(&run(&["replay", path, "--site", site, "--to", &to, "--keep-time", "--json"]).await);
+    json_of(&run(&["replay", path, "--site", site, "--node", &to, "--keep-time", "--json"]).await);
     assert_answers(&log, site, &at).await;
     let query = log.query(site, &["requests"]);
-    let range = ["--from", &query.from, "--to-time", &query.to, "--json"];
+    let range = ["--from", &query.from, "--to", &query.to, "--json"];
     let total =
         run(&[&["query", "--site", site, "--at", &at, "--measure", "requests"], &range[..]].concat()).await;
     assert_eq!(json_of(&total)["rows"][0][0], log.number("totals.hits"));
@@ -80,7 +80,7 @@ async fn three_nodes_with_one_owner_per_shard_pass_blocks_on_and_say_when_one_is
     let to = format!("http://{}", addresses[1]);
     let at = format!("http://{}", addresses[3]);
     let path = log.path.to_str().unwrap();
-    json_of(&run(&["replay", path, "--site", "log.example", "--to", &to, "--keep-time", "--json"]).await);
+    json_of(&run(&["replay", path, "--site", "log.example", "--node", &to, "--keep-time", "--json"]).await);
     assert_answers(&log, "log.example", &at).await;
 
     nodes.remove(2).kill().await;

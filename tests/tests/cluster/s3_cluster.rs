@@ -192,7 +192,7 @@ async fn a_process_with_s3_in_its_environment_stores_its_history_there() {
     let mut node = SingleNode::start(folder.path(), &server).await;
     let log = KnownLog::sample();
     let path = log.path.to_str().unwrap();
-    let replayed = run(&["replay", path, "--site", SITE, "--to", &node.to, "--keep-time", "--json"]).await;
+    let replayed = run(&["replay", path, "--site", SITE, "--node", &node.to, "--keep-time", "--json"]).await;
     assert!(replayed.status.success(), "{}", String::from_utf8_lossy(&replayed.stderr));
     let at = format!("http://{}", node.http);
     assert_answers(&log, SITE, &at).await;

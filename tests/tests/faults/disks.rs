@@ -143,7 +143,7 @@ impl Cluster {
     async fn until(&self, state: &str) {
         let began = Instant::now();
         loop {
-            let members = run(&["members", "--to", &format!("http://{}", self.addresses[0])]).await;
+            let members = run(&["members", "--node", &format!("http://{}", self.addresses[0])]).await;
             let members = String::from_utf8(members.stdout).unwrap();
             let line = members.lines().find(|line| line.trim_start().starts_with("n2 ")).unwrap_or_default();
             if line.contains(state) {

@@ -20,7 +20,7 @@ use tidemark_tests::http::until_ready;
 
 /// Returns exit code and report.
 async fn examine(to: &str, at: &str, watch_for: &str) -> (i32, Value) {
-    let output = run(&["doctor", "--to", to, "--at", at, "--for", watch_for, "--json"]).await;
+    let output = run(&["doctor", "--node", to, "--at", at, "--for", watch_for, "--json"]).await;
     let report = serde_json::from_slice(&output.stdout)
         .unwrap_or_else(|_| Value::String(String::from_utf8_lossy(&output.stderr).into_owned()));
     (output.status.code().unwrap(), report)
@@ -94,7 +94,7 @@ async fn a_healthy_cluster_has_no_findings_and_an_unreachable_one_exits_with_2()
         assert!(tokio::time::Instant::now() < deadline, "{report}");
     };
     assert_eq!((&report["healthy"], report["members"].as_array().unwrap().len()), (&Value::Bool(true), 4));
-    let text = run(&["doctor", "--to", &cluster.url(0), "--at", &at_of(&cluster), "--for", "1s"]).await;
+    let text = run(&["doctor", "--node", &cluster.url(0), "--at", &at_of(&cluster), "--for", "1s"]).await;
     assert!(String::from_utf8_lossy(&text.stdout).contains("Healthy: no problems found."), "{text:?}");
 
     let (code, message) = examine("http://127.0.0.1:0", "http://127.0.0.1:0", "1s").await;
@@ -296,7 +296,7 @@ async fn a_certificate_that_expires_soon_is_found() {
     let token_file = token_file.to_str().unwrap().to_owned();
     let found = async || {
         let shown = ["--ca", ca.to_str().unwrap(), "--token-file", &token_file];
-        let asks = ["doctor", "--to", &to, "--at", &at, "--for", "100ms", "--json"];
+        let asks = ["doctor", "--node", &to, "--at", &at, "--for", "100ms", "--json"];
         let output = run(&[&asks[..], &shown].concat()).await;
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         found(&serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{said}")))

@@ -149,7 +149,7 @@ async fn a_failed_start_is_logged_as_json() {
 }
 
 #[tokio::test]
-async fn a_filter_may_name_the_module_of_an_earlier_release() {
+async fn a_filter_selects_the_lines_of_a_module() {
     let data = tempfile::tempdir().unwrap();
     let node = ["node", "--single", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"];
     // That module warns of a schema without the defaults.
@@ -159,25 +159,8 @@ async fn a_filter_may_name_the_module_of_an_earlier_release() {
         "--dimensions",
         "country",
         "--log",
-        "off,tidemark::serve=info",
+        "off,tidemark::commands::serve=info",
     ];
     let mut process = LoggedProcess::start(&[&node[..], &flags].concat());
     assert_eq!(process.next().await.unwrap()["target"], "tidemark::commands::serve");
-}
-
-#[test]
-fn each_old_module_path_leads_to_a_module() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let packages = crate::repository::tree::packages();
-    for line in include_str!("../../../cli/src/process/log/moved.txt").lines().skip(1) {
-        let (package, module) = line.split_once(' ').unwrap().1.split_once("::").unwrap();
-        let folder = match package.strip_prefix("tidemark_") {
-            Some(name) => {
-                packages.iter().find(|package| package.folder.ends_with(name)).unwrap().folder.as_path()
-            }
-            None => std::path::Path::new("cli"),
-        };
-        let path = root.join(folder).join("src").join(module.replace("::", "/"));
-        assert!(path.is_dir() || path.with_extension("rs").is_file(), "{line}");
-    }
 }

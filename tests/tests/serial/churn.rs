@@ -152,7 +152,7 @@ impl Cluster {
     async fn drain(&mut self, node: usize) {
         let mut drained = self.nodes.remove(node);
         let to = format!("http://{}", drained.address);
-        let output = run(&["drain", "--to", &to]).await;
+        let output = run(&["drain", "--node", &to]).await;
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         drained.ended().await;
         self.until_settled(&format!("{} is drained", drained.id)).await;

@@ -147,7 +147,7 @@ async fn many_concurrent_queries_for_history_do_not_exceed_the_limit_of_threads(
     let single = SingleNode::start(&settings).await;
     let to = single.node();
     let http = single.http();
-    let load = ["loadgen", "--to", &to, "--rate", "4000", "--for", "2s", "--run", "past", "--sites", "1"];
+    let load = ["loadgen", "--node", &to, "--rate", "4000", "--for", "2s", "--run", "past", "--sites", "1"];
     let output = run(&[&load[..], &["--late", "1", "--late-by", "1h"]].concat()).await;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let site = "site-0.past.example";

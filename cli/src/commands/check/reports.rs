@@ -61,7 +61,7 @@ impl Reports {
         }
         let reply = timeout(SILENCE_TIMEOUT, response.json::<ErrorReply>()).await.ok().and_then(Result::ok);
         let Some(ErrorReply { message, field }) = reply.filter(|_| status != StatusCode::NOT_FOUND) else {
-            anyhow::bail!("{at} cannot check sites ({status}): give a coordinator of this version with --at");
+            anyhow::bail!("{at} cannot check sites ({status}): give the address of a coordinator with --at");
         };
         Err(match (status, field) {
             (StatusCode::BAD_REQUEST, Some(field)) => UsageError::new(format!("--{field}: {message}")).into(),

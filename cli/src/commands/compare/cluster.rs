@@ -61,7 +61,6 @@ impl ComparedCluster for Cluster {
         loop {
             return match self.client.find_events(request.clone()).await {
                 Ok(reply) => Ok(Ok(reply)),
-                Err(ClientError::Other { code: Code::Unimplemented, .. }) => Ok(Err(NoEvents::OldVersion)),
                 Err(ClientError::Other { code: Code::PermissionDenied, .. }) => Ok(Err(NoEvents::NotAllowed)),
                 Err(ClientError::Busy(_)) if attempts < MAX_ATTEMPTS => {
                     attempts += 1;

@@ -11,29 +11,29 @@ use tidemark_proto::v1;
 
 /// Returns all findings, the most severe first.
 pub(super) fn all(observed: &Observation) -> Vec<v1::Finding> {
-    let judged: Vec<&v1::Flow> = observed.reports().filter(|report| report.is_judged).collect();
-    let mut findings = if judged.is_empty() {
-        let before = observed.node.as_ref().map_or(&[][..], |report| &report.before.members);
-        health::judge_report(&own_report(observed), before, observed.watched_for)
+    let mut findings = if observed.reports().next().is_none() {
+        judge_members(observed)
     } else {
-        judged.into_iter().flat_map(|report| report.findings.clone()).collect()
+        observed.reports().flat_map(|report| report.findings.clone()).collect()
     };
     findings.extend(health::judge_visit(&visit(observed)));
     health::most_severe_first(findings)
 }
 
-/// Returns a report in place of a coordinator that does not answer, or is of an earlier release.
-fn own_report(observed: &Observation) -> v1::Flow {
+/// Judges the members in place of a coordinator, for when none answers.
+pub(super) fn judge_members(observed: &Observation) -> Vec<v1::Finding> {
     let mut times_ms: Vec<i64> = observed.healths().map(|(_, health)| health.time_ms).collect();
     times_ms.sort_unstable();
-    v1::Flow {
+    let flow = v1::Flow {
         // This machine's clock may be the wrong one.
         time_ms: times_ms.get(times_ms.len() / 2).copied().unwrap_or(observed.now.as_unix_ms()),
         members: observed.members().to_vec(),
         missing: observed.missing().to_vec(),
         placement: observed.placement().cloned(),
         ..v1::Flow::default()
-    }
+    };
+    let before = observed.node.as_ref().map_or(&[][..], |report| &report.before.members);
+    health::judge_report(&flow, before, observed.watched_for)
 }
 
 fn visit(observed: &Observation) -> Visit {

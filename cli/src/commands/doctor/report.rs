@@ -6,7 +6,7 @@ use tidemark_proto::v1::{Finding, Severity};
 
 const STAGE_CHECK: &str = "way-of-events";
 
-/// Conditions that the released versions report only as the check of their stage. Programs rely on that in JSON.
+/// Conditions whose `check` in JSON is that of their stage.
 const WAY_OF_EVENTS: [&str; 11] = [
     "no-nodes",
     "events-refused",
@@ -81,7 +81,7 @@ pub(super) fn json(observed: &Observation, findings: &[Finding]) -> String {
             list.push(entry(finding, &finding.condition, subject(finding)));
         }
     }
-    // Programs written for 0.1.0 find every stage with a problem under one check.
+    // Programs find every stage with a problem under one check, as docs/observing.md says.
     for finding in findings.iter().filter(|finding| is_problem(finding) && !finding.stage.is_empty()) {
         let stage = entry(finding, STAGE_CHECK, &finding.stage);
         if !problems

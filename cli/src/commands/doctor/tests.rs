@@ -39,7 +39,7 @@ fn node(id: &str) -> v1::Member {
         address: format!("{id}:7100"),
         role: "node".into(),
         state: "active".into(),
-        version: "0.1.0".into(),
+        version: "0.0.1".into(),
         status: Some(status),
         ..v1::Member::default()
     }
@@ -72,7 +72,7 @@ fn healthy() -> Observation {
         address: "front:8100".into(),
         role: "coordinator".into(),
         state: "active".into(),
-        version: "0.1.0".into(),
+        version: "0.0.1".into(),
         ..v1::Member::default()
     };
     let members = vec![node("a"), node("b"), coordinator];
@@ -114,11 +114,20 @@ fn healthy() -> Observation {
     }
 }
 
+/// Returns all findings, after the coordinator has judged the members if it answers.
+fn judge(observed: &mut Observation) -> Vec<Finding> {
+    let about_members = findings::judge_members(observed);
+    if let Some(report) = observed.coordinators.iter_mut().find_map(|seen| seen.report.as_mut().ok()) {
+        report.findings = about_members;
+    }
+    findings::all(observed)
+}
+
 /// Returns the findings after `change` to a healthy cluster.
 fn found(change: impl FnOnce(&mut Observation)) -> Vec<(Severity, String, String)> {
     let mut observed = healthy();
     change(&mut observed);
-    let findings = findings::all(&observed);
+    let findings = judge(&mut observed);
     for Finding { problem, remedy, .. } in &findings {
         assert!(problem.ends_with('.') && !remedy.is_empty(), "{problem:?} {remedy:?}");
     }
@@ -167,7 +176,6 @@ fn absent_members_are_found() {
 
 #[test]
 fn disagreement_between_members_is_found() {
-    // The others run the released version 0.1.0.
     is_found(Warning, "versions-differ", "cluster", |observed| member(observed).version = VERSION.into());
     is_found(Critical, "settings-differ", "cluster", |observed| health(observed).shard_count = 4);
     is_found(Critical, "settings-differ", "cluster", |observed| {
@@ -300,7 +308,7 @@ fn incomplete_answers_and_lost_events_are_found() {
 fn late_events_of_an_import_leave_the_cluster_healthy() {
     let mut observed = healthy();
     facts(&mut observed).late = 1_460;
-    let findings = findings::all(&observed);
+    let findings = judge(&mut observed);
     let text = report::text(&observed, &findings);
     assert!(text.contains("Healthy") && text.contains("NOTICE events-late") && !text.contains('%'), "{text}");
     let json: serde_json::Value = serde_json::from_str(&report::json(&observed, &findings)).unwrap();
@@ -308,7 +316,7 @@ fn late_events_of_an_import_leave_the_cluster_healthy() {
 }
 
 #[test]
-fn the_findings_of_a_coordinator_are_shown_as_they_are_and_keep_their_released_names_in_json() {
+fn the_findings_of_a_coordinator_are_shown_as_they_are_and_name_their_stage_in_json() {
     let mut observed = healthy();
     health(&mut observed).shards_down = 1;
     let slow = Finding {
@@ -318,7 +326,6 @@ fn the_findings_of_a_coordinator_are_shown_as_they_are_and_keep_their_released_n
         stage: "journaled".into(),
         ..Finding::default()
     };
-    report_of(&mut observed).is_judged = true;
     report_of(&mut observed).findings = vec![slow.clone()];
     let findings = findings::all(&observed);
     assert_eq!(findings, [slow]);
@@ -356,7 +363,7 @@ fn the_most_severe_finding_comes_first_in_text_and_json() {
     let mut observed = healthy();
     health(&mut observed).memory_bytes = 100;
     health(&mut observed).shards_down = 1;
-    let findings = findings::all(&observed);
+    let findings = judge(&mut observed);
     let text = report::text(&observed, &findings);
     let critical = text.find("CRITICAL shards-down: a\n").unwrap();
     assert!(critical < text.find("WARNING memory-near-limit: a\n").unwrap(), "{text}");

@@ -109,10 +109,6 @@ pub(crate) struct LoadgenOptions {
     #[arg(long, value_name = "NAME", value_parser = run_name)]
     run: Option<String>,
 
-    /// Accepted without effect, so that existing scripts work
-    #[arg(long = "give-way", hide = true)]
-    _give_way: bool,
-
     /// Query the cluster afterwards, and compare every count with what was sent
     ///
     /// Takes about 40 bytes of memory per event.
@@ -330,10 +326,5 @@ mod tests {
     fn a_run_takes_up_to_two_days() {
         let is_accepted = |time| CommandLine::try_parse_from(["tidemark", "loadgen", "--for", time]).is_ok();
         assert_eq!(["0s", "90min", "48h", "49h"].map(is_accepted), [false, true, true, false]);
-    }
-
-    #[test]
-    fn the_released_flag_without_effect_is_accepted() {
-        assert!(CommandLine::try_parse_from(["tidemark", "loadgen", "--give-way"]).is_ok());
     }
 }

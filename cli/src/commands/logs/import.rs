@@ -59,7 +59,6 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
     let dial = logs.node.connection.dial([&logs.node.address])?;
     let placement =
         placement(&logs.node.address, &dial).await.map_err(|error| name_remedy(error, &logs.node.address))?;
-    let since = Some(placement.accepted_since_ms).filter(|&since_ms| since_ms > 0);
     let mut lines = logs.parse_options()?;
     lines.salt = Some(state::salt(logs)?);
     let imports = state::folder(logs.state.as_deref())?.join("imports");
@@ -74,7 +73,7 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         dial: Arc::new(dial),
         known,
         again: command.again,
-        accepted_since: since.map(EventTime::from_unix_ms),
+        accepted_since: Some(EventTime::from_unix_ms(placement.accepted_since_ms)),
         skip_older: command.skip_old,
         producer: random::producer_id,
     };

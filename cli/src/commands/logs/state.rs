@@ -27,7 +27,7 @@ pub(crate) fn folder(given: Option<&Path>) -> anyhow::Result<PathBuf> {
 
 /// Returns the folder in `imports` for the logs of a site in a cluster. It has the spelling of the site's first import.
 ///
-/// `store` is empty for a node of the first release, which does not name it. Such a cluster is known by the address of the node.
+/// `store` is empty while the node has not read the identity of its store. The cluster is then known by the address of the node.
 ///
 /// # Errors
 /// If the folders cannot be read or renamed.
@@ -35,7 +35,7 @@ pub(super) fn site_folder(imports: &Path, address: &str, store: &str, site: &str
     let failed = || format!("cannot store the state of imports in {}", imports.display());
     let by_address = imports.join(address.replace(['/', ':'], "_"));
     let cluster = if store.is_empty() { by_address.clone() } else { imports.join(store) };
-    // The node was upgraded since the last import.
+    // The last import knew only the address.
     if by_address.exists() && !cluster.exists() {
         fs::rename(&by_address, &cluster).with_context(failed)?;
         output::note(&format!(
@@ -82,7 +82,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn the_state_of_a_site_is_found_under_another_spelling_and_after_an_upgrade_of_the_node() {
+    fn the_state_of_a_site_is_found_under_another_spelling_and_once_the_node_names_its_store() {
         let imports = tempfile::tempdir().unwrap();
         let folder = |store, site| site_folder(imports.path(), "http://n:1", store, site).unwrap();
         fs::create_dir_all(folder("", "www.a.example").join("log")).unwrap();

@@ -25,9 +25,6 @@ const SOURCES: Option<&str> = match option_env!("TIDEMARK_PACKAGED") {
     None => Some(env!("CARGO_MANIFEST_DIR")),
 };
 
-/// Pages and sections of released manuals that have moved. A line has the old name and the new one, both in the form of `short_name`.
-const ALIASES: &str = include_str!("aliases.txt");
-
 /// Options of `tidemark docs`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
@@ -86,28 +83,6 @@ fn short_name(path: &str) -> &str {
     name.strip_prefix("docs/").unwrap_or(name)
 }
 
-fn aliases() -> impl Iterator<Item = (&'static str, &'static str)> {
-    ALIASES.lines().filter_map(|line| line.split_once(' '))
-}
-
-/// Returns the page and the anchor that a name leads to today.
-fn resolve(name: &str) -> (&str, Option<&str>) {
-    let (path, anchor) = split_anchor(name);
-    let page = short_name(path);
-    for (old, new) in aliases() {
-        let (old_page, old_anchor) = split_anchor(old);
-        if old_page != page {
-            continue;
-        }
-        let (new_page, new_anchor) = split_anchor(new);
-        let Some(old_anchor) = old_anchor else { return (new_page, anchor.or(new_anchor)) };
-        if anchor.is_some_and(|anchor| anchor.eq_ignore_ascii_case(old_anchor)) {
-            return (new_page, new_anchor);
-        }
-    }
-    (page, anchor)
-}
-
 struct Manual {
     folder: PathBuf,
 }
@@ -128,11 +103,11 @@ impl Manual {
         Ok(Self { folder })
     }
 
-    /// Returns a page or section. An earlier name of a page leads to its new place.
+    /// Returns a page or section.
     fn text(&self, name: &str) -> anyhow::Result<String> {
-        let (page, anchor) = resolve(name);
+        let (path, anchor) = split_anchor(name);
         let file = self
-            .find(page)
+            .find(short_name(path))
             .ok_or_else(|| UsageError::new("the manual has no such page: `tidemark docs` lists the pages"))?;
         Ok(section_or_all(&read(&file)?, anchor))
     }
@@ -187,26 +162,4 @@ fn section_or_all(text: &str, anchor: Option<&str>) -> String {
 
 fn read(file: &Path) -> anyhow::Result<String> {
     fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_alias_leads_from_a_name_that_is_gone_to_one_that_exists() {
-        let manual = Manual { folder: env!("CARGO_MANIFEST_DIR").into() };
-        assert_eq!(aliases().count(), ALIASES.lines().count());
-        for (old, new) in aliases() {
-            assert!(!exists(&manual, old), "the alias {old} hides a page or section");
-            assert!(exists(&manual, new), "{old} leads to {new}, which does not exist");
-            assert_eq!(resolve(old), split_anchor(new));
-        }
-    }
-
-    fn exists(manual: &Manual, name: &str) -> bool {
-        let (name, anchor) = split_anchor(name);
-        let Some(file) = manual.find(name) else { return false };
-        anchor.is_none_or(|anchor| page::section(&read(&file).unwrap(), anchor).is_some())
-    }
 }

@@ -81,7 +81,7 @@ pub(crate) struct QueryOptions {
     from: Option<String>,
 
     /// End of the range (exclusive), in the same formats; rounded up to the granularity [default: now]
-    #[arg(long, alias = "to-time", value_name = "TIME", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
     to: Option<String>,
 
     /// Length of the time steps: 1m, 5m, 1h, 1d, 1w, 1month, or all for a single step
@@ -184,13 +184,7 @@ pub(crate) async fn run(QueryCommand { options, explain }: &QueryCommand) -> any
 
 async fn print_explanation(options: &QueryOptions) -> anyhow::Result<()> {
     let (client, at) = connect(options).await?;
-    let explanation = client.explain(options.query()).await.map_err(|error| {
-        if is_unknown_call(&error) {
-            anyhow::anyhow!("{at} cannot explain queries: give a coordinator of 0.4.0 or later with --at")
-        } else {
-            name_remedy(error, at)
-        }
-    })?;
+    let explanation = client.explain(options.query()).await.map_err(|error| name_remedy(error, at))?;
     let answer = explanation.answer.clone().unwrap_or_default();
     if options.json {
         output::print_json(&format!("{}\n", explanation_to_json(&explanation)))?;
@@ -248,7 +242,6 @@ async fn print_all(options: &QueryOptions) -> anyhow::Result<()> {
                 pages.split()?;
                 continue;
             }
-            Err(ClientError::InvalidQuery(message)) if pages.accept_limit(&message) => continue,
             Err(ClientError::Busy(_)) if !is_first && attempts < MAX_ATTEMPTS => {
                 attempts += 1;
                 tokio::time::sleep(BUSY_RETRY).await;
@@ -258,11 +251,6 @@ async fn print_all(options: &QueryOptions) -> anyhow::Result<()> {
         };
         attempts = 0;
         let facts = answer.facts.clone().unwrap_or_default();
-        if facts.limit == 0 {
-            anyhow::bail!(
-                "the coordinator at {at} has an older version, which cannot export all rows: upgrade it"
-            );
-        }
         match pages.judge(&answer)? {
             PageOutcome::Complete | PageOutcome::Partial(_) => {}
             PageOutcome::Split => continue,
@@ -320,15 +308,11 @@ pub(crate) fn name_remedy(error: ClientError, at: &str) -> anyhow::Error {
             "no coordinator answers at {at} ({message}): start one with `tidemark demo` or `tidemark node --single`, \
              or give its address with --at"
         ),
-        error if is_unknown_call(&error) => anyhow::anyhow!(
+        ClientError::Other { code: tonic::Code::Unimplemented, .. } => anyhow::anyhow!(
             "{at} is not the port of a coordinator: give one with --at, like {DEFAULT_COORDINATOR}"
         ),
         error => error.into(),
     }
-}
-
-fn is_unknown_call(error: &ClientError) -> bool {
-    matches!(error, ClientError::Other { code: tonic::Code::Unimplemented, .. })
 }
 
 /// Names the flag instead of the field: `measures[1]: ...` becomes `--measure: ...`.
@@ -474,7 +458,7 @@ mod tests {
 
     #[test]
     fn fixed_times_replace_since() {
-        let query = options("--site s.de --from -2h --to-time 2015-05-18T00:00:00Z").unwrap().query();
+        let query = options("--site s.de --from -2h --to 2015-05-18T00:00:00Z").unwrap().query();
         assert_eq!((query.from.as_str(), query.to.as_str()), ("-2h", "2015-05-18T00:00:00Z"));
         assert!(options("--site s.de --since 1h --from -2h").is_err());
         assert!(options("--site s.de --since tomorrow").is_err());

@@ -3,7 +3,7 @@
 //! Owns: the options and the output.
 //! Does not own: valid questions (`tidemark_alerts`).
 //!
-//! The token has no scope, and its hash covers the question. So the token file keeps its format, and every version can read it.
+//! The token has no scope, and its hash covers the question. So the token file needs no further field.
 
 use super::{MakeTokenOptions, TokenFileOptions, add_to_file};
 use crate::connection::DEFAULT_COORDINATOR;

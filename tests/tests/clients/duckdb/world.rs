@@ -132,7 +132,7 @@ impl TestWorld {
 
     pub(crate) async fn replay(&self, log: &Log) {
         let to = format!("http://{}", self.to);
-        let mut arguments = vec!["replay", log.path.to_str().unwrap(), "--site", log.site, "--to", &to];
+        let mut arguments = vec!["replay", log.path.to_str().unwrap(), "--site", log.site, "--node", &to];
         arguments.extend(["--keep-time", "--json"]);
         if log.is_bitly {
             arguments.extend(["--format", "bitly", "--keep-query"]);
