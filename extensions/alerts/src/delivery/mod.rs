@@ -234,7 +234,7 @@ async fn post(client: &Client, url: &Url, body: &Value, id: &str) -> Result<(), 
 
 /// Returns a message in the format of Slack's incoming webhooks. Its text has no markup, so that subjects cannot mention or link anything.
 fn slack_json(message: &AlertMessage) -> Value {
-    let text = message.text().replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let text = htmlize::escape_text(message.text());
     let mut json = json!({ "text": text, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false });
     if let Some(blocks) = &message.slack_blocks {
         json["blocks"] = blocks.clone();

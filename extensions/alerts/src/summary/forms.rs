@@ -6,6 +6,7 @@
 //! Mail programs drop style sheets and block images, so the HTML has only tables and inline styles.
 
 use super::wording::{Comparison, Line, Wording};
+use htmlize::escape_attribute;
 use serde_json::{Value, json};
 use tidemark_model::usual::Verdict;
 
@@ -34,19 +35,20 @@ pub(super) fn lines(wording: &Wording) -> Vec<String> {
 pub(super) fn html(wording: &Wording) -> String {
     let mut body = format!(
         "<div style=\"{MUTED}\">{}</div>\n<h1 style=\"margin:0 0 18px;font-size:22px\">{}</h1>\n{TABLE}<tr>\n",
-        escaped(&wording.site),
-        escaped(&wording.period),
+        escape_attribute(&wording.site),
+        escape_attribute(&wording.period),
     );
     for total in &wording.totals {
         body += &format!(
             "<td width=\"50%\" valign=\"top\" style=\"padding-right:8px\"><div style=\"font-size:22px;font-weight:600\">{}</div>{}</td>\n",
-            escaped(&total.amount),
+            escape_attribute(&total.amount),
             html_comparison(total),
         );
     }
     body += "</tr></table>\n";
     for reason in &wording.reasons {
-        body += &format!("<p style=\"margin:14px 0 0;word-break:break-word\">{}</p>\n", escaped(reason));
+        body +=
+            &format!("<p style=\"margin:14px 0 0;word-break:break-word\">{}</p>\n", escape_attribute(reason));
     }
     for list in &wording.lists {
         body += &format!("<h2 style=\"margin:28px 0 6px;font-size:16px\">{}</h2>\n{TABLE}\n", list.heading);
@@ -57,7 +59,7 @@ pub(super) fn html(wording: &Wording) -> String {
         body += &format!(
             "<p style=\"margin:24px 0 0\"><a href=\"{}\" style=\"display:inline-block;padding:10px 16px;border-radius:6px;\
              background:{ACCENT};color:#ffffff;text-decoration:none;font-weight:600\">{label}</a></p>\n",
-            escaped(link.as_str()),
+            escape_attribute(link.as_str()),
         );
     }
     format!(
@@ -66,23 +68,24 @@ pub(super) fn html(wording: &Wording) -> String {
          <body style=\"margin:0;background:#ffffff;color:#17212b\">\n\
          <div role=\"main\" style=\"max-width:600px;margin:0 auto;padding:24px 16px;font:15px/1.4 -apple-system,'Segoe UI',Roboto,Helvetica,Arial,sans-serif\">\n\
          {body}<p style=\"margin:20px 0 0;font-size:13px;{MUTED}\">{}</p>\n</div></body></html>\n",
-        escaped(&wording.title),
-        escaped(&wording.remarks.join(" ")),
+        escape_attribute(&wording.title),
+        escape_attribute(wording.remarks.join(" ")),
     )
 }
 
 fn html_row(line: &Line) -> String {
-    let mut label = escaped(&line.label);
+    let mut label = escape_attribute(&line.label);
     if let Some(link) = &line.link {
-        let address = escaped(link.as_str());
-        label = format!("<a href=\"{address}\" style=\"color:{ACCENT};text-decoration:none\">{label}</a>");
+        let address = escape_attribute(link.as_str());
+        label =
+            format!("<a href=\"{address}\" style=\"color:{ACCENT};text-decoration:none\">{label}</a>").into();
     }
     let cell = "padding:8px 0;border-top:1px solid #e3e7eb";
     format!(
         "<tr><td valign=\"top\" style=\"{cell};word-break:break-word\">{label}{}</td>\n\
          <td valign=\"top\" align=\"right\" style=\"{cell};padding-left:16px;white-space:nowrap\">{}</td></tr>\n",
         html_comparison(line),
-        escaped(&line.amount),
+        escape_attribute(&line.amount),
     )
 }
 
@@ -93,11 +96,7 @@ fn html_comparison(line: &Line) -> String {
         Some(Verdict::Weaker) => "color:#b3261e",
         Some(Verdict::Usual) | None => MUTED,
     };
-    format!("<div style=\"font-size:13px;{colour}\">{}</div>", escaped(words))
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    format!("<div style=\"font-size:13px;{colour}\">{}</div>", escape_attribute(words))
 }
 
 /// Returns blocks of rich text. Slack reads no markup in their elements, so a headline cannot mention or link anything.

@@ -5,6 +5,7 @@
 use super::{QUANTILES, milliseconds};
 use crate::load::run::RunReport;
 use crate::load::stats::{Latencies, LoadStats};
+use htmlize::escape_attribute as escape;
 use std::fmt::Write as _;
 
 const WIDTH: f64 = 860.0;
@@ -34,7 +35,7 @@ pub fn html(report: &RunReport) -> String {
     let mut body = String::new();
     let title = format!("tidemark loadgen, run {}", report.options.run);
     // Writing to a string cannot fail.
-    let _ = write!(body, "<h1>{}</h1><pre>{}</pre>", escape(&title), escape(&super::text(report)));
+    let _ = write!(body, "<h1>{}</h1><pre>{}</pre>", escape(&title), escape(super::text(report)));
     plot(&mut body, "Events per second, by when they were due", &rates, &over_time(parts.len(), part_s));
     latencies(&mut body, "From due to acknowledged", report, |stats| stats.acknowledged.clone());
     if report.total().answers().count() > 0 {
@@ -166,10 +167,6 @@ fn number(value: f64) -> String {
         value if value >= 1e4 => format!("{} k", value / 1e3),
         value => format!("{}", (value * 1e4).round() / 1e4),
     }
-}
-
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 #[cfg(test)]
