@@ -4,12 +4,9 @@
 //!
 //! The search is that of a tokenizer: it skips comments and the content of scripts, and builds no tree.
 
-use regex::bytes::Regex;
+use html5gum::{State, Token, Tokenizer};
 use reqwest::Url;
 use std::collections::BTreeMap;
-
-const ELEMENT: &str = r#"(?is-u)<!--.*?-->|<(script)(\s(?:"[^"]*"|'[^']*'|[^"'>])*)?>.*?</script|<(link)(\s(?:"[^"]*"|'[^']*'|[^"'>])*)>"#;
-const ATTRIBUTE: &str = r#"(?-u)([^\s=/"']+)(?:\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s]+)))?"#;
 
 /// Values by names in lower case.
 pub(super) type Attributes = BTreeMap<String, String>;
@@ -21,26 +18,29 @@ pub(super) struct Markup {
 }
 
 impl Markup {
-    pub(super) fn of(html: &[u8]) -> Result<Self, regex::Error> {
-        let attribute = Regex::new(ATTRIBUTE)?;
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    pub(super) fn parse(html: &[u8]) -> Self {
         let mut markup = Self::default();
-        for element in Regex::new(ELEMENT)?.captures_iter(html) {
-            let Some(list) = element.get(2).or_else(|| element.get(4)) else { continue };
-            let mut attributes = Attributes::new();
-            for pair in attribute.captures_iter(list.as_bytes()) {
-                let value = (2..=4).find_map(|group| pair.get(group)).map(|value| text(value.as_bytes()));
-                let value = value.unwrap_or_default().replace("&amp;", "&");
-                attributes.entry(text(&pair[1]).to_lowercase()).or_insert(value);
-            }
-            if element.get(1).is_some() {
+        let mut tokenizer = Tokenizer::new(html);
+        while let Some(Ok(token)) = tokenizer.next() {
+            let Token::StartTag(tag) = token else { continue };
+            let mut attributes: Attributes =
+                tag.attributes.iter().map(|(name, value)| (text(name), text(value))).collect();
+            if tag.name.as_slice() == b"script" {
+                // The tokenizer's own choice of states would take all text after the `<title/>` of an SVG for a title.
+                tokenizer.set_state(State::ScriptData);
                 markup.scripts.push(attributes);
-            } else if attributes.get("rel").is_some_and(|rel| rel.eq_ignore_ascii_case("canonical")) {
+            } else if tag.name.as_slice() == b"link"
+                && attributes.get("rel").is_some_and(|rel| rel.eq_ignore_ascii_case("canonical"))
+            {
                 markup.canonical = markup.canonical.or(attributes.remove("href"));
             }
         }
-        Ok(markup)
+        markup
     }
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Returns true if a policy certainly forbids a page to use an address. A policy with nonces or hashes, and paths, are not judged.
@@ -78,12 +78,12 @@ mod tests {
     #[test]
     fn comments_and_the_content_of_scripts_hide_elements() {
         let html = br#"<!-- <script src="/old.js"></script> --><script>write('<link rel=canonical href=/no>')</script>
-            <LINK href="/a?x=1&amp;y=2" REL=canonical><SCRIPT async data-title="a > b" src='/s.js' data-site=a.example></SCRIPT>"#;
-        let markup = Markup::of(html).unwrap();
+            <svg><title/></svg><LINK href="/a?x=1&amp;y=2" REL=canonical><SCRIPT async data-title="a > b" src='/s.js' data-site=a.example></SCRIPT>"#;
+        let markup = Markup::parse(html);
         assert_eq!(markup.canonical.as_deref(), Some("/a?x=1&y=2"));
         let expected = [("async", ""), ("data-title", "a > b"), ("src", "/s.js"), ("data-site", "a.example")];
         let expected = Attributes::from(expected.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        assert_eq!(markup.scripts, [expected]);
+        assert_eq!(markup.scripts, [Attributes::new(), expected]);
     }
 
     #[test]

@@ -121,7 +121,7 @@ impl Page {
 pub(super) async fn inspect(address: &Url, edge: Option<&Url>, site: &str) -> Inspection {
     let describe = |error: anyhow::Error| format!("{error:#}");
     let (address, headers, html) = fetch(address.clone(), None).await.map_err(describe)?;
-    let mut page = Page::of(address, &headers, &Markup::of(&html).map_err(|error| error.to_string())?);
+    let mut page = Page::of(address, &headers, &Markup::parse(&html));
     match &page.tracker {
         Some(tracker) => page.script_failure = fetch_script(&tracker.script).await.err().map(describe),
         None => site.clone_into(&mut page.site),
@@ -346,7 +346,7 @@ mod tests {
 
     fn page(html: &str, reply: EdgeReply) -> Page {
         let address = Url::parse("https://www.a.example/news").unwrap();
-        let mut page = Page::of(address, &HeaderMap::new(), &Markup::of(html.as_bytes()).unwrap());
+        let mut page = Page::of(address, &HeaderMap::new(), &Markup::parse(html.as_bytes()));
         page.edge = page.tracker.as_ref().map(|tracker| (tracker.edge.clone(), Ok(reply)));
         page
     }
