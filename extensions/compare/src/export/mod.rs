@@ -9,7 +9,6 @@
 mod columns;
 mod date;
 mod number;
-mod text;
 
 use columns::{Columns, Product};
 use csv::{ByteRecord, ReaderBuilder, StringRecord};
@@ -81,6 +80,9 @@ pub enum ExportError {
     /// Export a shorter range.
     #[error("the export has more than {MAX_ROWS} rows: export fewer days at once")]
     TooManyRows,
+    /// Save the file again in UTF-8.
+    #[error("the export is not text in UTF-8, or in UTF-16 with a byte order mark: save it as \"CSV UTF-8\"")]
+    Encoding,
     /// Export the report on pages, or name the columns.
     #[error(
         "no line names the columns of a table of pages: export the report on pages, or write a CSV file whose first line is \
@@ -101,7 +103,15 @@ impl Export {
         if bytes.len() > MAX_EXPORT_BYTES {
             return Err(ExportError::TooLarge);
         }
-        let text = text::decode(bytes);
+        // A byte order mark selects UTF-16.
+        let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+        // Without the mark, one of the two bytes of the first letter is zero.
+        if is_malformed || text.bytes().take(2).any(|byte| byte == 0) {
+            return Err(ExportError::Encoding);
+        }
+        // Some spreadsheets end lines with a carriage return only.
+        let text =
+            if text.contains('\r') { text.replace("\r\n", "\n").replace('\r', "\n").into() } else { text };
         let has_table = |&delimiter: &u8| {
             let mut records = records(&text, delimiter);
             records.any(|(_, record)| Columns::from_header(&record).is_some())

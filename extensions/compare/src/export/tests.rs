@@ -136,6 +136,21 @@ fn an_export_without_rows_is_an_error_with_a_remedy() {
     assert!(error.contains("line 2") && error.contains("2026-12-21"), "{error}");
 }
 
+#[test]
+fn unicode_is_read_and_other_encodings_are_refused() {
+    let text = "page,views\n/café,1\n";
+    let marked = format!("\u{feff}{text}");
+    let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    let [windows, mac] = ["\r\n", "\r"].map(|end| text.replace('\n', end));
+    for bytes in [marked.as_bytes(), &little, &big, windows.as_bytes(), mac.as_bytes()] {
+        assert_eq!(Export::read(bytes), Ok(read(text)), "{bytes:x?}");
+    }
+    for bytes in [&b"page,views\n/caf\xe9,1\n"[..], &little[2..22], &big[2..22]] {
+        assert_eq!(Export::read(bytes), Err(ExportError::Encoding), "{bytes:x?}");
+    }
+}
+
 proptest! {
     #[test]
     fn any_bytes_are_an_export_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
