@@ -7,6 +7,11 @@
 
 use jiff::civil::Date;
 
+/// Forms with one reading, besides those of ISO 8601. With hyphens the year comes first: 12-11-2026 could be of two months.
+const FORMATS: [&str; 3] = ["%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y"];
+/// An earlier year is a misread one, like that of `12/21/26`.
+const FIRST_YEAR: i16 = 1990;
+
 /// Beginnings of the names of months in English, German and French, by number.
 const MONTHS: [&[&str]; 12] = [
     &["jan"],
@@ -39,11 +44,10 @@ impl DateOrder {
     pub(super) fn of<'a>(dates: impl Iterator<Item = &'a str>) -> Self {
         let mut day_first = false;
         let mut month_first = false;
-        for [first, second, year] in dates.filter_map(with_slashes) {
-            if year >= 1000 {
-                day_first |= first > 12 && second <= 12;
-                month_first |= second > 12 && first <= 12;
-            }
+        for text in dates.filter(|text| text.contains('/')) {
+            let readings = with_slashes(without_time(text.trim()));
+            day_first |= matches!(readings, (Some(_), None));
+            month_first |= matches!(readings, (None, Some(_)));
         }
         match (day_first, month_first) {
             (true, false) => Self::DayFirst,
@@ -55,42 +59,21 @@ impl DateOrder {
 
 pub(super) fn parse(text: &str, order: DateOrder) -> Result<Date, String> {
     let text = text.trim();
-    let error = || format!("{text:?} is not a day: write it like 2026-12-21");
     if text.is_empty() {
         return Err("the day is missing: write it like 2026-12-21".to_owned());
     }
     let day = without_time(text);
-    let date = |year: u32, month: u32, day: u32| {
-        let parts = (i16::try_from(year), i8::try_from(month), i8::try_from(day));
-        let (Ok(year), Ok(month), Ok(day)) = parts else { return Err(error()) };
-        Date::new(year, month, day).ok().filter(|date| date.year() >= 1990).ok_or_else(error)
+    let date = match (with_slashes(day), order) {
+        ((Some(day_first), Some(month_first)), DateOrder::Unknown) if day_first != month_first => {
+            return Err(format!("{text:?} has its day or its month first: write it like 2026-12-21"));
+        }
+        ((_, Some(date)), DateOrder::MonthFirst) | ((Some(date), _) | (_, Some(date)), _) => Some(date),
+        ((None, None), _) => day.parse().ok(),
     };
-    if let Some([first, second, year]) = with_slashes(day) {
-        return match order {
-            _ if first >= 1000 => date(first, second, year),
-            _ if year < 1000 => Err(error()),
-            _ if first > 12 || first == second => date(year, second, first),
-            _ if second > 12 => date(year, first, second),
-            DateOrder::DayFirst => date(year, second, first),
-            DateOrder::MonthFirst => date(year, first, second),
-            DateOrder::Unknown => {
-                Err(format!("{text:?} has its day or its month first: write it like 2026-12-21"))
-            }
-        };
-    }
-    if day.len() == 8 && day.bytes().all(|digit| digit.is_ascii_digit()) {
-        let number = |range| day.get(range).and_then(|digits: &str| digits.parse().ok()).unwrap_or(0);
-        return date(number(0..4), number(4..6), number(6..8));
-    }
-    if let Some([first, second, third]) = numbers(day, '-') {
-        // Only years come first in dates with hyphens. 21-12-2026 is as unclear as 12-11-2026 with slashes.
-        return if first >= 1000 { date(first, second, third) } else { Err(error()) };
-    }
-    if let Some([first, second, third]) = numbers(day, '.') {
-        return date(third, second, first);
-    }
-    let (year, month, day) = with_name(text).ok_or_else(error)?;
-    date(year, month, day)
+    date.or_else(|| FORMATS.iter().find_map(|format| Date::strptime(format, day).ok()))
+        .or_else(|| with_name(text))
+        .filter(|date| date.year() >= FIRST_YEAR)
+        .ok_or_else(|| format!("{text:?} is not a day: write it like 2026-12-21"))
 }
 
 /// Removes the time after a day in numbers: `2026-12-21T00:00:00Z`, `2026-12-21 00:00`.
@@ -105,18 +88,14 @@ fn without_time(text: &str) -> &str {
     }
 }
 
-fn with_slashes(text: &str) -> Option<[u32; 3]> {
-    numbers(without_time(text.trim()), '/')
+/// Returns the readings of a date with its day first, and with its month first.
+fn with_slashes(text: &str) -> (Option<Date>, Option<Date>) {
+    let read = |format| Date::strptime(format, text).ok().filter(|date| date.year() >= FIRST_YEAR);
+    (read("%d/%m/%Y"), read("%m/%d/%Y"))
 }
 
-fn numbers(text: &str, separator: char) -> Option<[u32; 3]> {
-    let mut parts = text.split(separator).map(|part| part.trim().parse().ok());
-    let numbers = [parts.next()??, parts.next()??, parts.next()??];
-    parts.next().is_none().then_some(numbers)
-}
-
-/// Reads year, month and day of a date with the name of its month: `Dec 21, 2026`, `Monday, 21 December 2026`.
-fn with_name(text: &str) -> Option<(u32, u32, u32)> {
+/// Reads a date with the name of its month: `Dec 21, 2026`, `Monday, 21 December 2026`.
+fn with_name(text: &str) -> Option<Date> {
     let mut month = None;
     let mut numbers = Vec::new();
     for word in text.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty()) {
@@ -131,8 +110,9 @@ fn with_name(text: &str) -> Option<(u32, u32, u32)> {
         }
     }
     match numbers[..] {
-        [day, year] if year >= 1000 => Some((year, month?, day)),
-        [year, day] if year >= 1000 => Some((year, month?, day)),
+        [day, year] | [year, day] if year >= 1000 => {
+            Date::new(year.try_into().ok()?, month?, day.try_into().ok()?).ok()
+        }
         _ => None,
     }
 }
