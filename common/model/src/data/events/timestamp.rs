@@ -2,6 +2,10 @@
 //!
 //! Owns: the formats. Does not own: the position of a timestamp in a log line or event.
 
+use jiff::civil::{Date, DateTime};
+
+const EPOCH: Date = Date::constant(1970, 1, 1);
+
 /// Smallest numbers of digits of milliseconds, microseconds and nanoseconds since the Unix epoch. Milliseconds are from 1973 on, the others from 2001
 /// on: with a digit less, they are milliseconds of a clock that is thousands of years ahead.
 const EPOCH_DIGITS: [(usize, i64); 3] = [(12, 1), (16, 1_000), (19, 1_000_000)];
@@ -56,7 +60,7 @@ fn parse_rfc_3339(text: &[u8]) -> Option<i64> {
     if let Ok(time) = text.parse::<jiff::Timestamp>() {
         return Some(time.as_millisecond());
     }
-    let local = text.parse::<jiff::civil::DateTime>().ok()?;
+    let local = text.parse::<DateTime>().ok()?;
     Some(jiff::tz::TimeZone::UTC.to_timestamp(local).ok()?.as_millisecond())
 }
 
@@ -72,11 +76,9 @@ pub(crate) fn parse_plain_utc(text: &[u8]) -> Option<i64> {
     }
     let [century, year, month, day, hour, minute, second] =
         [0_usize, 2, 5, 8, 11, 14, 17].map(|at| i64::from((text[at] - b'0') * 10 + (text[at + 1] - b'0')));
-    let year = century * 100 + year;
-    jiff::civil::Date::new(year as i16, month as i8, day as i8).ok()?;
-    let days = days_before_month(year, month as usize - 1) + day - 1;
+    let date = Date::new((century * 100 + year) as i16, month as i8, day as i8).ok()?;
     (hour < 24 && minute < 60 && second < 60)
-        .then(|| (((days * 24 + hour) * 60 + minute) * 60 + second) * 1_000)
+        .then(|| (date.duration_since(EPOCH).as_secs() + (hour * 60 + minute) * 60 + second) * 1_000)
 }
 
 /// Parses RFC 3339 with a sign and six digits for the year, as JavaScript writes years after 9999: `+010026-12-21T02:30:00Z`.
@@ -116,21 +118,13 @@ pub fn parse_common_log_ms(time: &[u8]) -> Option<i64> {
     let (day, time) = time.split_at(time.iter().position(|&byte| byte == b'/')?);
     let part = |from: usize, to: usize| whole_number(&time[from..to]);
     let month = MONTHS.iter().position(|&name| name == &time[1..4])?;
-    let days = days_before_month(part(5, 9), month) + whole_number(day) - 1;
-    let local_seconds = days * 86_400 + part(10, 12) * 3_600 + part(13, 15) * 60 + part(16, 18);
+    let first_day = Date::new(part(5, 9) as i16, month as i8 + 1, 1).ok()?;
+    let midnight = first_day.duration_since(EPOCH).as_secs() + (whole_number(day) - 1) * 86_400;
+    let local_seconds = midnight + part(10, 12) * 3_600 + part(13, 15) * 60 + part(16, 18);
     let offset_seconds = (part(20, 22) * 60 + part(22, 24)) * 60;
     let seconds =
         if time[19] == b'+' { local_seconds - offset_seconds } else { local_seconds + offset_seconds };
     Some(seconds * 1_000)
-}
-
-/// Returns the number of days from the Unix epoch to the first of a month in the Gregorian calendar. January is 0.
-fn days_before_month(year: i64, month: usize) -> i64 {
-    const DAYS_BEFORE: [i64; 12] = [0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334];
-    // Leap days of all past years count, and that of the given year from March on.
-    let leaps_through = if month > 1 { year } else { year - 1 };
-    let leap_days = |years: i64| years.div_euclid(4) - years.div_euclid(100) + years.div_euclid(400);
-    (year - 1970) * 365 + leap_days(leaps_through) - leap_days(1969) + DAYS_BEFORE[month]
 }
 
 /// Parses a number, ignoring all characters except digits. The result saturates, and is 0 for `-`.
@@ -208,19 +202,5 @@ mod tests {
         ] {
             assert_eq!(parse_common_log_ms(time), Some(seconds * 1_000), "{}", String::from_utf8_lossy(time));
         }
-    }
-
-    #[test]
-    fn every_day_of_eight_centuries_has_its_number() {
-        let lengths = [31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-        let mut days = days_before_month(1600, 0);
-        for year in 1600..2400_i64 {
-            let is_leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-            for (month, length) in lengths.into_iter().enumerate() {
-                assert_eq!(days_before_month(year, month), days, "{year} {month}");
-                days += length + i64::from(is_leap && month == 1);
-            }
-        }
-        assert_eq!(days_before_month(1970, 0), 0);
     }
 }
