@@ -14,14 +14,13 @@ use tidemark_history::export::Destination;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::publish::Publisher;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_journal::SyncPolicy;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::sharding::ShardCount;
@@ -70,12 +69,6 @@ tidemark_server::settings! {
         ///
         /// A longer time makes fewer and larger commits during a backfill.
         pub settle: Duration = Duration::from_secs(10) => Flag::duration().under("Storage"),
-
-        /// Time after an upgrade for which 0.5.0 can still read the store
-        ///
-        /// It begins when the last node of 0.5.0 stops, or at the first start on a store of an earlier release. After an upgrade from a
-        /// release up to 0.4.0, all sites share their producers and keys for as long.
-        pub keep_rollback: Duration = Duration::from_hours(24) => Flag::duration().under("Storage"),
 
         /// Disk space for cached parts of segments in a remote store (LRU)
         pub cache_disk_bytes: u64 = 4 << 30 => Flag::size().key("cache_disk").under("Storage"),
@@ -156,8 +149,6 @@ tidemark_server::settings! {
         pub shards: ShardCount = ShardCount::DEFAULT,
         /// Dimensions and measures. The same on all members.
         pub schema: Arc<Schema>,
-        /// Limit on values under which releases up to 0.5.0 write to this store.
-        pub dimension_values: u32 = cardinality::DEFAULT_LIMIT,
         /// Time zones of sites, which divide new rows of days.
         pub calendars: SiteCalendars,
         /// Form of events after their retention as raw events, by site; `*` stands for all other sites.

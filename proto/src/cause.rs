@@ -1,6 +1,6 @@
 //! Causes of gaps and errors, by which programs decide.
 //!
-//! Owns: their names, their place in a gRPC status, and the only reader of the texts of members up to 0.4.0.
+//! Owns: their names, and their place in a gRPC status.
 //! Does not own: today's texts.
 
 use crate::v1::Cause;
@@ -10,19 +10,6 @@ use tonic::{Status, metadata::MetadataValue};
 
 #[cfg(feature = "grpc")]
 const METADATA: &str = "tidemark-cause";
-
-/// Words by which releases up to 0.4.0 tell a cause. They also search today's texts for these, so tests of the writers check that the words stay.
-const RELEASED_WORDS: [(&str, Cause); 9] = [
-    ("narrow the range, filter, or group by less", Cause::QueryTooLarge),
-    (" is not between 1 and 10000", Cause::PageTooLong),
-    ("whole days", Cause::WholeDaysOnly),
-    ("not valid for this site", Cause::NeedsSite),
-    ("not valid for all sites", Cause::NeedsAllSites),
-    ("lacks the scope query", Cause::NeedsScopeQuery),
-    ("lacks the scope events", Cause::NeedsScopeEvents),
-    ("pages of this origin", Cause::OriginNotAllowed),
-    ("no such method", Cause::UnknownCall),
-];
 
 impl Cause {
     /// Names outside the wire format, by number.
@@ -55,15 +42,6 @@ impl Cause {
     pub fn from_name(name: &str) -> Option<Self> {
         let number = Self::NAMES.iter().position(|known| *known == name)?;
         Self::try_from(number as i32).ok()
-    }
-
-    /// Reads the cause from a text of a member up to 0.4.0.
-    pub fn from_released_text(text: &str) -> Self {
-        // Later in a text, these words are about a store or a region.
-        if text.starts_with("did not answer") {
-            return Self::TimedOut;
-        }
-        RELEASED_WORDS.iter().find(|(words, _)| text.contains(words)).map_or(Self::Other, |&(_, cause)| cause)
     }
 }
 

@@ -140,7 +140,8 @@ fn entries(name: &str) -> Vec<Entry> {
         _ => return file::settings(&serving(name)).map(|arg| Entry::new(arg, None)).collect(),
     };
     let settings = table.settings();
-    let in_files = settings.iter().filter(|setting| setting.arg.get_id() != "config");
+    let in_files =
+        settings.iter().filter(|setting| setting.arg.get_id() != "config" && !setting.arg.is_hide_set());
     in_files.map(|setting| Entry::new(&setting.arg, setting.example)).collect()
 }
 

@@ -6,7 +6,7 @@
 use super::values;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_node::NodeConfig;
 use tidemark_server::settings::Flag;
@@ -46,9 +46,9 @@ tidemark_server::settings! {
     /// Retention of history.
     #[derive(Clone, Debug)]
     pub(crate) struct RetentionSettings {
-        /// Retention of five-minute rows, which only stores of earlier versions have
+        /// Retention of five-minute rows, which only frozen days have
         ///
-        /// Such days have only daily rows from then until --keep-raw. All other days have steps of five minutes for --keep-days.
+        /// Such days have only daily rows afterwards. All other days have steps of five minutes for --keep-days.
         pub(crate) keep_five_minutes: Duration = Retention::default().five_minutes => Flag::duration().under("Storage"),
 
         /// Retention of raw events with their ids and properties, which searches and rebuilds need
@@ -56,6 +56,9 @@ tidemark_server::settings! {
 
         /// Retention of everything that queries read about a day
         pub(crate) keep_days: Duration = Retention::default().days => Flag::duration().under("Storage"),
+
+        /// Has no effect: the way back from an upgrade is a backup
+        pub(crate) keep_rollback: Option<Duration> => Flag::duration().optional().with(|arg| arg.hide(true)).under("Storage"),
     }
 }
 

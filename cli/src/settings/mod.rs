@@ -32,7 +32,6 @@ use std::sync::Arc;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_model::cluster::rates::RateMultipliers;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
-use tidemark_model::data::cardinality;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema, SchemaLists};
 use tidemark_model::data::sharding::ShardCount;
 use tidemark_server::settings::{Flag, Flatten};
@@ -92,12 +91,8 @@ tidemark_server::settings! {
         pub(crate) measures: Vec<MeasureList> = vec![MeasureList(Schema::default().measures().to_vec())]
             => Flag::new("MEASURE", values::measures).repeated().format(|_| DEFAULT_MEASURES.join(", ")).under(SCHEMA),
 
-        /// Limit of releases up to 0.5.0 on the values per site, dimension and bucket
-        ///
-        /// This release keeps all values. It uses the number to recognize old rows whose further values are stored as (other), and
-        /// records it for programs of 0.5.0.
-        pub(crate) dimension_values: u32 = cardinality::DEFAULT_LIMIT
-            => Flag::count().parser(clap::value_parser!(u32).range(1..)).under(SCHEMA),
+        /// Has no effect: every value keeps its name
+        pub(crate) dimension_values: Option<u32> => Flag::count().optional().with(|arg| arg.hide(true)).under(SCHEMA),
 
         /// Time zones of sites, as site=zone; * stands for all other sites [default: UTC]
         ///

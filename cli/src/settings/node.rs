@@ -161,7 +161,6 @@ impl NodeSettings {
             replication: self.gossip.replication,
             shards: self.cluster.shards,
             schema,
-            dimension_values: self.cluster.dimension_values,
             calendars: self.cluster.calendars(),
             old_events: self.cluster.site_old_events.iter().cloned().collect(),
             keep_params: keep_params.map_err(|error| UsageError::new(error.to_string()))?,

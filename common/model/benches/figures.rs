@@ -87,7 +87,6 @@ fn rules(shards: u32) -> ShardRules {
         schema: Arc::new(Schema::default()),
         shards: ShardCount::new(shards).unwrap(),
         times: TimeRules::default(),
-        dimension_values: tidemark_model::data::cardinality::DEFAULT_LIMIT,
     }
 }
 

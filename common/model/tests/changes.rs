@@ -27,12 +27,7 @@ use tidemark_proto::v1;
 
 fn shard() -> Shard {
     let shards = ShardCount::new(1).unwrap();
-    let rules = ShardRules {
-        schema: Arc::new(Schema::default()),
-        shards,
-        times: TimeRules::default(),
-        dimension_values: 1_000,
-    };
+    let rules = ShardRules { schema: Arc::new(Schema::default()), shards, times: TimeRules::default() };
     Shard::new(shards.shards().next().unwrap(), rules)
 }
 

@@ -48,7 +48,7 @@ fn push_all(group: &mut BlockGroup, blocks: &[v1::Block]) {
 
 fn rules() -> ShardRules {
     let shards = ShardCount::new(1).unwrap();
-    ShardRules { schema: Arc::default(), shards, times: TimeRules::default(), dimension_values: 10_000 }
+    ShardRules { schema: Arc::default(), shards, times: TimeRules::default() }
 }
 
 /// Checks that small blocks have their predicted outcomes, and give the same buckets as a group.

@@ -25,7 +25,6 @@ fn rules(shards: u32) -> ShardRules {
         schema: Arc::new(Schema::default()),
         shards: ShardCount::new(shards).unwrap(),
         times: TimeRules::default(),
-        dimension_values: 10_000,
     }
 }
 

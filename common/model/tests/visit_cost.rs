@@ -9,7 +9,6 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::cardinality;
 use tidemark_model::data::event::TimeRules;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema};
 use tidemark_model::data::shard::{Shard, ShardRules};
@@ -79,12 +78,7 @@ fn cost(batches: &[Bytes], schema: Option<&Arc<Schema>>, mut visits: Option<Visi
     let keep_params = KeepParams::default();
     let now = EventTime::from_unix_ms(START_MS + 7_200_000);
     let split_rules = SplitRules { schema: None, keep_params: &keep_params, times, shards };
-    let rules = schema.map(|schema| ShardRules {
-        schema: Arc::clone(schema),
-        shards,
-        times,
-        dimension_values: cardinality::DEFAULT_LIMIT,
-    });
+    let rules = schema.map(|schema| ShardRules { schema: Arc::clone(schema), shards, times });
     let of_node = |rules: ShardRules| shards.shards().map(move |id| Shard::new(id, rules.clone())).collect();
     let mut node: Vec<Shard> = rules.map(of_node).unwrap_or_default();
     let started = cpu_time();

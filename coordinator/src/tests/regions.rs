@@ -21,7 +21,9 @@ impl Admin for FixedPlacement {
         &self,
         _: Request<v1::PlacementRequest>,
     ) -> Result<Response<v1::PlacementReply>, Status> {
-        Ok(Response::new(self.0.clone()))
+        let mut reply = Response::new(self.0.clone());
+        tidemark_server::regions::add_protocol(reply.metadata_mut());
+        Ok(reply)
     }
 
     async fn watch_placement(

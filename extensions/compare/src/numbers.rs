@@ -516,7 +516,6 @@ pub(crate) async fn read_table<C: Coordinator>(
                 pages.split()?;
                 continue;
             }
-            Err(AnswerError::Failed(error)) if pages.accept_limit(&error.to_string()) => continue,
             Err(AnswerError::Failed(error)) => return Err(NumbersError::Failed(error)),
         };
         if matches!(pages.judge(&answer)?, PageOutcome::Repeat(_) | PageOutcome::Split) {

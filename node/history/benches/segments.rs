@@ -60,12 +60,7 @@ fn main() {
 /// Creates a bucket with about this many rows, and its blocks.
 fn traffic(rows: usize) -> (Arc<Frame>, Vec<v1::Block>) {
     let shards = ShardCount::new(1).unwrap();
-    let rules = ShardRules {
-        schema: Arc::new(Schema::default()),
-        shards,
-        times: TimeRules::default(),
-        dimension_values: 10_000,
-    };
+    let rules = ShardRules { schema: Arc::new(Schema::default()), shards, times: TimeRules::default() };
     let mut shard = Shard::new(shards.shard(0).unwrap(), rules.clone());
     let mut traffic = Traffic::new();
     let mut blocks = Vec::new();

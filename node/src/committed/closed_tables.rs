@@ -234,8 +234,7 @@ mod tests {
     #[test]
     fn a_large_table_without_a_partner_is_packed_once() {
         let shards = ShardCount::new(1).unwrap();
-        let rules =
-            ShardRules { schema: Arc::default(), shards, times: TimeRules::default(), dimension_values: 10 };
+        let rules = ShardRules { schema: Arc::default(), shards, times: TimeRules::default() };
         let all: ShardSet = shards.shards().collect();
         let (start, small) = lone_table(MIN_LONE_EVENTS - 1, &rules);
         assert!(small.of(start).unwrap().next_merge(&all).is_empty());

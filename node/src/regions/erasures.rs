@@ -1,7 +1,7 @@
 //! Carries out `tidemark forget` in all regions.
 //!
 //! Owns: pulling the requests of other regions, and the times at which a request runs.
-//! Does not own: the requests in the store (`tidemark_history::regions::erasures`), forgetting (`tidemark_history::jobs::forget`).
+//! Does not own: the requests in the store (`tidemark_history::erasures`), forgetting (`tidemark_history::jobs::forget`).
 //!
 //! A request of another region runs when it arrives. Events of the visitor may still be uncommitted, or on their way between regions. So
 //! each region runs every request again, once it has been in step with all others for as long as a commit takes.
@@ -10,9 +10,9 @@ use super::wire::within;
 use super::{ALL_TIMES, Exchange, ExchangeError, LIST_WITHIN};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tidemark_history::erasures;
 use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetRequest, UNCOMMITTED};
-use tidemark_history::regions::erasures;
 use tidemark_proto::v1;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::time::{Instant, sleep};
@@ -140,8 +140,7 @@ impl Exchange {
     async fn run_erasure(&self, id: u64, run: Run) -> Result<(), ExchangeError> {
         let store = self.node.history.store();
         if let Some(v1::Erasure { site, visitor_hash, .. }) = erasures::read(store, id).await? {
-            let schema = std::sync::Arc::clone(&self.node.resources.rules.schema);
-            let request = ForgetRequest { site, visitor: visitor_hash, schema, dry_run: false };
+            let request = ForgetRequest { site, visitor: visitor_hash, dry_run: false };
             let report = jobs::forget(&self.job_context()?, &request).await?;
             self.node.history.publish().await;
             tracing::info!(

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::commit::{CommitOutcome, listed_sites};
 use tidemark_history::day::DayStart;
+use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::jobs::JobError;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts, table_of};
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};

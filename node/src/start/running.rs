@@ -265,12 +265,7 @@ fn shard_resources(
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     ShardResources {
         scratch_pool: ScratchPool::for_threads(threads),
-        rules: ShardRules {
-            schema: Arc::clone(&config.schema),
-            shards: config.shards,
-            times: config.times,
-            dimension_values: config.dimension_values.max(1),
-        },
+        rules: ShardRules { schema: Arc::clone(&config.schema), shards: config.shards, times: config.times },
         backlogs: config.shards.shards().map(|_| Backlog::default()).collect(),
         quarantines: config.shards.shards().map(|_| Quarantine::default()).collect(),
         journal: storage.journal.clone(),

@@ -6,8 +6,8 @@ use crate::config::NodeConfig;
 use crate::replication::routing::ShardRouting;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::jobs::JobContext;
 use tidemark_history::jobs::merge::{BYTES_PER_EVENT, Schedule};
+use tidemark_history::jobs::{JobContext, JobSettings};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::sharding::ShardCount;
@@ -41,7 +41,6 @@ impl JobContexts {
     ) -> Self {
         let rules = StoreRules {
             schema: Arc::clone(&config.schema),
-            dimension_values: config.dimension_values.max(1),
             calendars: config.calendars.clone(),
             old_events: config.old_events.clone(),
             retention: config.retention,
@@ -81,7 +80,8 @@ impl JobContexts {
 
     pub(super) fn with_rules(&self, rules: &StoreRules) -> Option<JobContext> {
         let catalog = Arc::clone(self.history.catalog()?);
-        let mut settings = rules.job_settings(self.shards, self.id.clone(), self.history.new_attempt());
+        let mut settings =
+            JobSettings::new(self.shards, self.id.clone(), self.history.new_attempt()).with_rules(rules);
         settings.merged_events = self.merged_events;
         settings.calendars = self.settings.known()?.settings.calendars(&settings.calendars);
         Some(JobContext::new(self.history.store().clone(), catalog, settings, Arc::clone(&self.clock)))

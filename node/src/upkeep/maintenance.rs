@@ -1,5 +1,6 @@
-//! Takes this node's steps of the merge, applies retention, and updates the tables for other engines.
+//! Takes this node's steps of the conversion and of the merge, applies retention, and updates the tables for other engines.
 
+mod conversion;
 mod rules;
 
 use super::context::TaskContext;
@@ -9,17 +10,16 @@ use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::replication::routing::ShardRouting;
 use rules::RulesKeeper;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_history::catalog::{DayForm, DayHistory};
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::merge::{self, BYTES_PER_EVENT, Schedule};
 use tidemark_history::jobs::publish::{HistoryAccess, Publisher};
-use tidemark_history::jobs::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::jobs::{self, JobContext};
+use tidemark_history::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::rules::StoreRules;
-use tidemark_model::cluster::member::{MemberState, View};
+use tidemark_model::cluster::member::MemberState;
 use tidemark_model::data::schema::Schema;
 use tidemark_server::work::budget::Owner;
 use tokio::sync::watch;
@@ -32,10 +32,9 @@ const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
 const RETAIN_EVERY: Duration = Duration::from_secs(3600);
 /// Interval of reading the rules of other nodes, while these keep more than this node.
 const COMPARE_RULES_EVERY: Duration = Duration::from_secs(2);
-/// Shortest pause before a damaged day is compacted again, and that pause as a multiple of the time that the attempt took.
+/// Shortest pause before a damaged day is tried again, and that pause as a multiple of the time that the attempt took.
 const DAMAGED_PAUSE: Duration = Duration::from_secs(5);
 const DAMAGED_PAUSE_FACTOR: u32 = 9;
-const WIDEN_AGAIN_AFTER: Duration = Duration::from_secs(600);
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
@@ -45,10 +44,10 @@ pub(super) struct DayMaintainer {
     meter: NodeMeter,
     /// Days that are due and have a damaged segment, with the time of their next attempt.
     damaged_days: BTreeMap<DayStart, Instant>,
-    /// Compacted days that were checked for narrow files since their last commit was merged.
-    widened_days: BTreeSet<DayStart>,
-    /// Days whose check has failed, with the time of their next attempt.
-    widen_again_at: BTreeMap<DayStart, Instant>,
+    /// True once the store has the number of the current format.
+    has_raised_format: bool,
+    /// Unconverted days at the last look.
+    days_left: usize,
     /// Time and rules of the last retention.
     retained: Option<(Instant, StoreRules)>,
     read_rules_at: Instant,
@@ -65,8 +64,8 @@ impl DayMaintainer {
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
             damaged_days: BTreeMap::new(),
-            widened_days: BTreeSet::new(),
-            widen_again_at: BTreeMap::new(),
+            has_raised_format: false,
+            days_left: 0,
             retained: None,
             read_rules_at: Instant::now(),
             pause: LOOK_EVERY,
@@ -82,13 +81,14 @@ impl DayMaintainer {
             if may_delete {
                 self.rules.withdraw_former_rules(&routing.view).await;
             }
+            self.note_progress();
+            let has_converted = may_delete && self.convert(&routing, &stop).await;
             let has_merged = may_delete && self.merge(&routing, &stop).await;
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.
             if may_delete && routing.is_maintainer() {
-                self.widen_next_day(&routing.view, &stop).await;
                 self.retain_if_due(&stop).await;
             }
-            if !has_merged {
+            if !has_converted && !has_merged {
                 stop.run_until_cancelled(tokio::time::sleep(self.pause)).await;
             }
         }
@@ -99,11 +99,7 @@ impl DayMaintainer {
         let Some((catalog, context)) = self.history.catalog().cloned().zip(self.job_contexts.get()) else {
             return false;
         };
-        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
-        let mut schedule = Schedule {
-            skipped: self.damaged_days.keys().copied().collect(),
-            ..self.job_contexts.schedule(&context, routing)
-        };
+        let mut schedule = self.schedule(&context, routing);
         let began = Instant::now();
         let days: Vec<DayStart> =
             merge::plan(&catalog.current(), &schedule).iter().map(|step| step.day).collect();
@@ -122,7 +118,6 @@ impl DayMaintainer {
         let context = agreed.and_then(|agreed| self.job_contexts.with_rules(&agreed)).unwrap_or(context);
         let mut has_merged = false;
         for step in merge::plan(&history, &schedule) {
-            self.widened_days.remove(&step.day);
             let began = Instant::now();
             let bytes = step.events.min(schedule.merged_events) * BYTES_PER_EVENT;
             let Ok(_memory) = self.job_contexts.merge_memory.reserve(&Owner::default(), bytes) else { break };
@@ -138,41 +133,25 @@ impl DayMaintainer {
                     if !error.is_damage() {
                         return false;
                     }
-                    let pause = DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
-                    self.damaged_days.insert(step.day, Instant::now() + pause);
+                    self.skip_damaged(&[step.day], began);
                 }
             }
         }
         has_merged
     }
 
-    /// Gives one day the dimensions that had no columns during the time for going back. The oldest comes first: its raw events expire next.
-    async fn widen_next_day(&mut self, view: &View, stop: &CancellationToken) {
-        if !self.job_contexts.rules().schema.needs_widening() {
-            return;
+    fn schedule(&mut self, context: &JobContext, routing: &ShardRouting) -> Schedule {
+        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
+        Schedule {
+            skipped: self.damaged_days.keys().copied().collect(),
+            ..self.job_contexts.schedule(context, routing)
         }
-        let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };
-        self.widened_days.retain(|&day| history.day(day).is_some_and(|day| is_compacted(day)));
-        self.widen_again_at.retain(|_, again_at| Instant::now() < *again_at);
-        let next = history.all_days().find(|day| {
-            is_compacted(day)
-                && !self.widened_days.contains(&day.start())
-                && !self.widen_again_at.contains_key(&day.start())
-        });
-        let Some(day) = next else { return };
-        let Ok(agreed) = self.rules.agreed(view).await else { return };
-        let Some(context) = self.job_contexts.with_rules(&agreed) else { return };
-        match stop.run_until_cancelled(jobs::widen(&context, day, &agreed.schema)).await {
-            Some(Ok(rebuilt)) => {
-                self.widened_days.insert(day.start());
-                self.replaced(usize::from(rebuilt.is_some())).await;
-            }
-            Some(Err(error)) => {
-                tracing::warn!(%error, day = %day.start(), "cannot add columns to a day; retrying later");
-                self.widen_again_at.insert(day.start(), Instant::now() + WIDEN_AGAIN_AFTER);
-            }
-            None => {}
-        }
+    }
+
+    /// Leaves out days for a while, after an attempt that `began` then has met a damaged file.
+    fn skip_damaged(&mut self, days: &[DayStart], began: Instant) {
+        let again_at = Instant::now() + DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
+        self.damaged_days.extend(days.iter().map(|&day| (day, again_at)));
     }
 
     /// Applies the agreed rules every hour, and as soon as the last node that has kept more agrees.
@@ -234,10 +213,6 @@ impl DayMaintainer {
         self.history.publish().await;
         self.meter.replaced_days.add(days as u64);
     }
-}
-
-fn is_compacted(day: &DayHistory) -> bool {
-    matches!(day.form(), DayForm::Compacted { .. }) && day.commits().next().is_none()
 }
 
 /// Calls the publisher after each change of history.

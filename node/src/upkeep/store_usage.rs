@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::usage::StoreUsage;
 use tidemark_history::jobs::merge;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::data::time::Clock;
 use tidemark_server::work;

@@ -100,7 +100,8 @@ impl CommitVerifier {
         let committed = self.history.committed();
         let Some(history) = committed.history() else { return Vec::new() };
         let mine = |commit: &&Arc<CommitRecord>| commit.message().writer == self.id.as_str();
-        let commits = history.all_days().flat_map(|day| day.commits()).filter(mine);
+        let commits =
+            history.all_days().filter(|day| !day.has_old_files()).flat_map(|day| day.commits()).filter(mine);
         let commits: Vec<Arc<CommitRecord>> = commits.cloned().collect();
         let all: BTreeSet<Key> = commits.iter().map(|commit| key(commit)).collect();
         done.retain(|key| all.contains(key));

@@ -260,12 +260,7 @@ fn commits() -> io::Result<()> {
 /// Returns a segment of two row groups.
 fn rollup(blocks: &[v1::Block]) -> EncodedSegment {
     let schema = Arc::<Schema>::default();
-    let rules = ShardRules {
-        schema: Arc::clone(&schema),
-        shards: shards(1),
-        times: TimeRules::default(),
-        dimension_values: 100,
-    };
+    let rules = ShardRules { schema: Arc::clone(&schema), shards: shards(1), times: TimeRules::default() };
     let of = |blocks: &[v1::Block]| {
         let id = shards(1).shard(0).expect("a shard");
         let mut shard = Shard::new(id, rules.clone());

@@ -131,12 +131,7 @@ pub fn check_block(block: &v1::Block, shards: ShardCount) -> Option<Vec<v1::Even
 }
 
 fn count(block: &v1::Block, id: BlockId, shards: ShardCount) {
-    let rules = ShardRules {
-        schema: Arc::clone(&SCHEMA),
-        shards,
-        times: TimeRules::default(),
-        dimension_values: 100,
-    };
+    let rules = ShardRules { schema: Arc::clone(&SCHEMA), shards, times: TimeRules::default() };
     let mut shard = Shard::new(id.shard, rules);
     let first = shard.apply(block).expect("what can be read can be counted");
     assert!(!first.repeated && first.counted <= block.event_count && first.duplicate == 0);

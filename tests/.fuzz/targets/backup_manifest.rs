@@ -7,7 +7,7 @@
 use libfuzzer_sys::fuzz_target;
 use std::path::{Component, Path};
 use tidemark_fuzz as _;
-use tidemark_history::jobs::transfer::reencode_manifest;
+use tidemark_history::transfer::reencode_manifest;
 use xxhash_rust::xxh3::xxh3_64;
 
 fn check(bytes: &[u8]) {

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};

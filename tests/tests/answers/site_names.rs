@@ -20,7 +20,7 @@ fn views(site: &str, url: &str, count: usize, time: EventTime) -> Vec<v1::Event>
 }
 
 /// Sends blocks that have the sites as they are spelled.
-async fn send_as_earlier_release(cluster: &Cluster, events: Vec<v1::Event>, now: EventTime) {
+async fn send_as_spelled(cluster: &Cluster, events: Vec<v1::Event>, now: EventTime) {
     let mut config = ProducerConfig::new(cluster.url(0));
     config.keep_params = config.keep_params.with_sites_as_spelled();
     let mut producer = Producer::connect(config, ProducerId::from_u128(u128::MAX)).await.unwrap();
@@ -94,7 +94,7 @@ async fn find_all_spellings(nodes: usize) {
     for site in ["bÜcher.example", "www.xn--bcher-kva.example"] {
         events.extend(views(site, "/", 1, time));
     }
-    send_as_earlier_release(&cluster, events, now).await;
+    send_as_spelled(&cluster, events, now).await;
     let posted = ["www.a.example", "a.example", "www.a.example", "xn--bcher-kva.example"].into_iter();
     let posted = posted.zip(["1", "1", "2", "3"]);
     let posted =
@@ -138,7 +138,7 @@ async fn a_list_of_more_sites_than_a_commit_names_is_right_or_says_that_it_is_no
     let now = clock.now();
     let mut cluster = Cluster::start(1, SHARDS, clock, relax_timeouts).await;
     let events = (0..1_001).flat_map(|site| views(&format!("www.s{site}.example"), "/", 1, now.minus(DAY)));
-    send_as_earlier_release(&cluster, events.collect(), now).await;
+    send_as_spelled(&cluster, events.collect(), now).await;
     cluster.until_committed().await;
     restart(&mut cluster, 1, |node| node.keep = Duration::ZERO).await;
     assert_eq!(json!(cluster.http.rows(json!({"site": "s7.example", "from": "-2d"})).await), json!([[1]]));

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig, SpoolConfig, Subscription};
 use tidemark_history::export::stored_flushes;
-use tidemark_history::reader::raw::read_raw;
+use tidemark_history::format::table::read_visible_blocks;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::placement::Replication;
@@ -135,7 +135,8 @@ async fn stored_events(cluster: &Cluster) -> BTreeMap<String, u64> {
     let store = store_of(cluster);
     let mut sites = BTreeMap::new();
     for raw in stored_flushes(&catalog(&store).await.current()) {
-        for block in read_raw(&raw.segment, &store.get(&raw.segment.path).await.unwrap()).unwrap() {
+        for block in read_visible_blocks(&raw.segment, &store.get(&raw.segment.path).await.unwrap()).unwrap()
+        {
             let mut decoded = DecodedBlock::default();
             decoded.read(&block, ShardCount::new(SHARDS).unwrap()).unwrap();
             for event in decoded.to_events() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorConfig;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::s3_server::S3Server;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_node::NodeConfig;

@@ -49,7 +49,6 @@ async fn late_values_keep_their_names_beside_a_commit_a_compacted_day_and_a_mont
     let day = days_before(clock.now(), 40);
     let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
         relax_timeouts(node, coordinator);
-        node.dimension_values = 4;
     })
     .await;
     let history = cluster.folder.path().join("history");

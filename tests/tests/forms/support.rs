@@ -8,7 +8,7 @@ use std::process::Output;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorConfig;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::NodeConfig;
 use tidemark_tests::WAIT_TIMEOUT;

@@ -242,8 +242,9 @@ async fn loadgen_prints_json_writes_a_page_and_ends_with_1_where_counts_differ()
     let node = Process::start(&arguments, "coordinator is listening").await.unwrap();
     let to = node.address("the node serves");
     let at = node.address("coordinator is listening");
-    let base =
-        ["loadgen", "--to", &to, "--at", &at, "--rate", "400", "--for", "2s", "--run", "r", "--urls", "500"];
+    let base = [
+        "loadgen", "--node", &to, "--at", &at, "--rate", "400", "--for", "2s", "--run", "r", "--urls", "500",
+    ];
     let with = |more: &[&'static str]| base.iter().copied().chain(more.iter().copied()).collect::<Vec<_>>();
     let mut first = with(&["--verify", "--json"]);
     first.extend(["--html", page]);
@@ -273,7 +274,7 @@ async fn loadgen_prints_json_writes_a_page_and_ends_with_1_where_counts_differ()
 
     let highest = run_program(&[
         "loadgen",
-        "--to",
+        "--node",
         &to,
         "--at",
         &at,

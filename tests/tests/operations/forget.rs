@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::export::stored_flushes;
-use tidemark_history::reader::raw::read_raw;
+use tidemark_history::format::table::read_visible_blocks;
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::sharding::ShardCount;
@@ -23,7 +23,7 @@ async fn properties(cluster: &Cluster) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
     for raw in stored_flushes(&catalog.current()) {
         let bytes = store.get(&raw.segment.path).await.unwrap();
-        for block in read_raw(&raw.segment, &bytes).unwrap() {
+        for block in read_visible_blocks(&raw.segment, &bytes).unwrap() {
             let mut decoded = DecodedBlock::default();
             decoded.read(&block, ShardCount::new(SHARDS).unwrap()).unwrap();
             let events = decoded.to_events().into_iter();

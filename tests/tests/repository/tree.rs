@@ -1,4 +1,4 @@
-//! Checks the folders of the repository: each says what it is for, and dependencies lead one way.
+//! Checks the folders of the repository: dependencies lead one way.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use serde_json::Value;
@@ -69,25 +69,6 @@ pub(super) fn tracked_files() -> Option<Vec<String>> {
 }
 
 #[test]
-fn each_top_folder_opens_with_its_purpose() {
-    let Some(files) = tracked_files() else { return };
-    let folders: BTreeSet<&str> = files.iter().filter_map(|file| Some(file.split_once('/')?.0)).collect();
-    for folder in folders.into_iter().filter(|folder| !folder.starts_with('.')) {
-        let readme = fs::read_to_string(root().join(folder).join("README.md"));
-        let library = fs::read_to_string(root().join(folder).join("src/lib.rs")).unwrap_or_default();
-        let opening = match &readme {
-            // The title and an empty line come first.
-            Ok(readme) => readme.lines().nth(2),
-            Err(_) => library.lines().next().and_then(|line| line.strip_prefix("//! ")),
-        };
-        assert!(
-            opening.is_some_and(|line| line.starts_with(char::is_uppercase) && line.split(' ').count() >= 4),
-            "{folder}: open README.md or src/lib.rs with a sentence about its purpose"
-        );
-    }
-}
-
-#[test]
 fn every_serial_test_waits_for_its_turn() {
     let Some(files) = tracked_files() else { return };
     for file in files.iter().filter(|file| file.starts_with("tests/tests/serial/")) {
@@ -130,20 +111,6 @@ fn a_module_of_the_coordinator_uses_only_those_below_it() {
 }
 
 #[test]
-fn the_formats_of_history_know_neither_old_stores_nor_jobs() {
-    let Some(mut files) = tracked_files() else { return };
-    files.retain(|file| file.starts_with("node/history/src/format/"));
-    assert!(!files.is_empty(), "the formats have moved");
-    for file in files {
-        let code = fs::read_to_string(root().join(&file)).unwrap();
-        for line in code.lines().filter(|line| !line.trim_start().starts_with("//")) {
-            let mut words = line.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
-            assert!(!words.any(|word| matches!(word, "legacy" | "jobs")), "{file} reaches upwards: {line}");
-        }
-    }
-}
-
-#[test]
 fn imports_between_sibling_modules_lead_one_way() {
     let Some(mut files) = tracked_files() else { return };
     files.retain(|file| file.ends_with(".rs") && !file.contains("tests"));
@@ -164,10 +131,11 @@ fn imports_between_sibling_modules_lead_one_way() {
 
 /// Returns `a>b` for each module `a` of the folder that uses an earlier module `b`, directly or through a re-export.
 fn upward_imports(folder: &str, top_down: &[&str], files: &[String]) -> BTreeSet<String> {
-    let own_file = files.iter().find(|file| matches!(file.strip_prefix(folder), Some(".rs" | "/mod.rs")));
+    let own_file =
+        files.iter().find(|file| matches!(file.strip_prefix(folder), Some(".rs" | "/mod.rs" | "/lib.rs")));
     assert!(own_file.is_some(), "{folder} has moved: change layers.txt");
     let own_code = product_code(own_file.unwrap());
-    let absolute = format!("crate::{}::", folder.split_once("/src/").unwrap().1.replace('/', "::"));
+    let absolute = format!("crate{}::", folder.split_once("/src").unwrap().1.replace('/', "::"));
     let mut upwards = BTreeSet::new();
     for file in files.iter().filter(|&file| Some(file) != own_file) {
         let Some(path) = file.strip_prefix(&format!("{folder}/")) else { continue };

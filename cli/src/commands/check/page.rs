@@ -56,10 +56,7 @@ struct EdgeReply {
     refusal: Option<EdgeRefusal>,
     ignores_proxy: bool,
     sees_private_address: bool,
-    /// Edges up to 0.4.0 lack this field and the next.
-    #[serde(default)]
     sees_cdn_agent: bool,
-    #[serde(default)]
     sees_cdn_address: bool,
 }
 
@@ -228,9 +225,9 @@ pub(super) fn findings(inspection: &Inspection, site: &str) -> Vec<Finding> {
             format!("The edge at {edge} cannot be asked: {why}."),
             if page.tracker.as_ref().is_some_and(|tracker| tracker.may_be_copy && tracker.edge == *edge) {
                 "If a cache plug-in has copied the script there, write data-api=\"https://EDGE\" on the script. A proxy must pass all \
-                 paths below this address on to an edge of this version."
+                 paths below this address on to an edge."
             } else {
-                "Start an edge of this version there. A proxy must pass all paths below this address on to it."
+                "Start an edge there. A proxy must pass all paths below this address on to it."
             },
         )),
         _ => {}

@@ -130,7 +130,11 @@ mod tests {
         let store = Store::open(&location).unwrap();
         let catalog = Arc::new(Catalog::load(store.clone(), CatalogSettings::new(1)).await.unwrap());
         for day in catalog.current().all_days() {
-            assert!(matches!(day.form(), DayForm::Compacted { .. }) && day.is_converted(), "{:?}", day.form());
+            assert!(
+                matches!(day.form(), DayForm::Compacted { .. }) && day.is_converted(),
+                "{:?}",
+                day.form()
+            );
         }
         let settings = JobSettings::new(ShardCount::DEFAULT, NodeId::new("test").unwrap(), 1);
         let report = Verifier::new(store, catalog, &settings).verify(from, until).await.unwrap();

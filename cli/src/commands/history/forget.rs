@@ -6,9 +6,9 @@ use crate::process::random;
 use crate::settings::values;
 use anyhow::Context as _;
 use clap::Args;
+use tidemark_history::erasures;
 use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
-use tidemark_history::regions::erasures;
 use tidemark_history::store::Store;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -52,7 +52,6 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
     let request = ForgetRequest {
         site: options.site.clone(),
         visitor: options.visitor_hash.or(of_text).unwrap_or_default(),
-        schema: std::sync::Arc::clone(&maintenance.rules.schema),
         dry_run: options.dry_run,
     };
     let context = maintenance.job_context("forget")?;

@@ -26,6 +26,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
+use tidemark_history::convert;
 use tidemark_history::jobs::{JobContext, JobSettings};
 use tidemark_history::rules::StoreRules;
 use tidemark_history::store::Store;
@@ -49,7 +50,7 @@ pub(crate) struct BucketRange {
     since: Option<String>,
 
     /// End of the range (exclusive), in the same formats; rounded up to 5 minutes
-    #[arg(long, alias = "to-time", value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
+    #[arg(long, value_name = "TIME", default_value = "now", allow_hyphen_values = true)]
     to: String,
 }
 
@@ -104,8 +105,6 @@ struct Maintenance {
     rules: StoreRules,
     /// Rules that nodes have recorded, if any have.
     recorded: Option<StoreRules>,
-    /// True while a program of 0.5.0 may still read the store.
-    may_go_back: bool,
     /// Time zones of the rules, and of the sites that owners have added.
     calendars: SiteCalendars,
 }
@@ -120,7 +119,9 @@ impl MaintenanceOptions {
         let recorded = StoreRules::read_current(&store).await?;
         let mut rules = match recorded.clone() {
             Some(rules) => rules,
-            None => StoreRules::default().with_stored_forms(&store, &catalog.current(), shards).await,
+            None => {
+                convert::with_stored_forms(StoreRules::default(), &store, &catalog.current(), shards).await
+            }
         };
         let mut schema_settings = cluster.clone();
         if !is_given("dimensions") {
@@ -140,9 +141,6 @@ impl MaintenanceOptions {
         if !displaced.is_empty() {
             output::note(&format!("warning: the schema is full, and these defaults gave way: {displaced}"));
         }
-        if is_given("dimension_values") {
-            rules.dimension_values = cluster.dimension_values;
-        }
         // These lists are empty by default. The tables of sites in a configuration file fill them under another name.
         if is_given("site_timezone") || !cluster.site_timezone.is_empty() {
             rules.calendars = cluster.calendars();
@@ -151,14 +149,23 @@ impl MaintenanceOptions {
             rules.old_events = cluster.site_old_events.iter().cloned().collect();
         }
         let calendars = tidemark_history::settings::read(&store).await?.calendars(&rules.calendars);
-        Ok(Maintenance { store, catalog, shards, rules, recorded, may_go_back: false, calendars })
+        Ok(Maintenance { store, catalog, shards, rules, recorded, calendars })
     }
 }
 
 impl Maintenance {
     fn job_settings(&self, writer: &str) -> anyhow::Result<JobSettings> {
-        let settings = self.rules.job_settings(self.shards, NodeId::new(writer)?, random::seed()?);
-        Ok(JobSettings { may_go_back: self.may_go_back, calendars: self.calendars.clone(), ..settings })
+        let settings =
+            JobSettings::new(self.shards, NodeId::new(writer)?, random::seed()?).with_rules(&self.rules);
+        Ok(JobSettings { calendars: self.calendars.clone(), ..settings })
+    }
+
+    /// Warns if days await their conversion. `effect` says what the command leaves out for them.
+    fn note_unconverted(&self, effect: &str) {
+        let days = convert::days_left(&self.catalog.current());
+        if days > 0 {
+            output::note(&format!("warning: {days} days wait for a node to convert them, and {effect}"));
+        }
     }
 
     fn job_context(&self, writer: &str) -> anyhow::Result<JobContext> {

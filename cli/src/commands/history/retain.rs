@@ -5,7 +5,8 @@ use crate::output;
 use crate::settings::history::RetentionSettings;
 use clap::Args;
 use tidemark_history::jobs;
-use tidemark_history::jobs::retention::{Expiry, GARBAGE_AFTER, Retention, plan};
+use tidemark_history::jobs::retention::{Expiry, plan};
+use tidemark_history::retention::{GARBAGE_AFTER, Retention};
 use tidemark_history::rules::{Loss, LossKind, losses};
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
@@ -64,7 +65,7 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
             "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
         ),
     }
-    maintenance.note_unconverted("they keep their raw events until then");
+    maintenance.note_unconverted("keep their raw events until then");
     let context = maintenance.job_context("retain")?;
     let garbage = if options.delete {
         jobs::expire(&context, &retention).await?;

@@ -25,7 +25,7 @@ pub(crate) struct TablesOptions {
 
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
-    maintenance.note_unconverted("the tables may lack their changes until then");
+    maintenance.note_unconverted("may be missing in the tables until then");
     let context = maintenance.job_context("tables")?;
     let tables = Tables(options.tables.iter().copied().collect());
     let reports = tables.update(&HistoryAccess::new(context, maintenance.rules.schema)).await?;

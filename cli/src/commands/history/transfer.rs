@@ -1,7 +1,7 @@
 //! `tidemark backup`, `tidemark restore` and `tidemark move`: copies of a store.
 //!
 //! Owns: the flags, the choice of a backup by its time, and the reports.
-//! Does not own: copying (`tidemark_history::jobs::transfer`).
+//! Does not own: copying (`tidemark_history::transfer`).
 
 use crate::failure::UsageError;
 use crate::output;
@@ -14,11 +14,11 @@ use clap::Args;
 use std::time::Duration;
 use tidemark_history::catalog::CatalogSettings;
 use tidemark_history::day::DayStart;
-use tidemark_history::jobs::transfer::backup::Backups;
-use tidemark_history::jobs::transfer::relocation::move_store;
-use tidemark_history::jobs::transfer::{RetryingStore, Volume};
 use tidemark_history::settings;
 use tidemark_history::store::{Store, StoreLocation};
+use tidemark_history::transfer::backup::Backups;
+use tidemark_history::transfer::relocation::move_store;
+use tidemark_history::transfer::{RetryingStore, Volume};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::Content;

@@ -1,5 +1,6 @@
 //! Filters on the command line, in the same form as in `GET /v1/query`.
 
+use std::convert::Infallible;
 use tidemark_model::query::condition::{format_value, parse_query_filter, parse_query_values};
 use tidemark_proto::v1;
 
@@ -12,9 +13,8 @@ pub(crate) fn parse(text: &str) -> Result<v1::Filter, String> {
 }
 
 /// Parses URLs that are separated by commas. A URL with a comma is in quotes.
-pub(crate) fn parse_urls(text: &str) -> Result<v1::Filter, String> {
-    let r#in = parse_query_values("url", text).map_err(|error| error.to_string())?;
-    Ok(v1::Filter { dimension: "url".to_owned(), r#in, ..v1::Filter::default() })
+pub(crate) fn parse_urls(text: &str) -> Result<v1::Filter, Infallible> {
+    Ok(v1::Filter { dimension: "url".to_owned(), r#in: parse_query_values(text), ..v1::Filter::default() })
 }
 
 /// Formats a filter as [`parse`] reads it.

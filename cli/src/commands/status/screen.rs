@@ -30,7 +30,10 @@ fn health(report: &Report) -> String {
         text += "`tidemark doctor` has the remedies.\n";
     }
     if report.unconverted_days > 0 {
-        text += &format!("The nodes are converting the store to the current format. Days left: {}\n", report.unconverted_days);
+        text += &format!(
+            "The nodes are converting the store to the current format. Days left: {}\n",
+            report.unconverted_days
+        );
     }
     text
 }

@@ -6,13 +6,11 @@
 //! A new dimension or measure is one line of configuration. Frames and files store the names of their columns, so each can have another schema.
 
 mod lists;
-mod narrow;
 mod own;
 mod placement;
 mod sources;
 
 pub use lists::SchemaLists;
-pub use narrow::NARROW_DIMENSIONS;
 pub use own::LATEST_DIMENSIONS;
 pub(crate) use sources::join_more_names;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};

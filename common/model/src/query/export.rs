@@ -35,8 +35,6 @@ pub struct Pages {
     pages: Vec<Vec<ValuePart>>,
     /// For each group the fewest parts that have few enough rows, as far as known.
     min_parts: Vec<u32>,
-    /// Rows per time step of a page with a part of the values.
-    page_rows: u32,
     /// Number of answers that lacked data, since the last complete one.
     attempts: usize,
 }
@@ -74,7 +72,7 @@ impl Pages {
         groups.truncate(MAX_PARTS.saturating_sub(query.filters.len()));
         let first = vec![ValuePart::ALL; groups.len()];
         let min_parts = vec![1; groups.len()];
-        Self { query, groups, pages: vec![first], min_parts, page_rows: PAGE_ROWS, attempts: 0 }
+        Self { query, groups, pages: vec![first], min_parts, attempts: 0 }
     }
 
     /// Returns the query of the next page, or `None` after the last one.
@@ -93,7 +91,7 @@ impl Pages {
         if self.is_first() {
             query.limit = FIRST_PAGE_ROWS;
         } else {
-            query.limit = self.page_rows;
+            query.limit = PAGE_ROWS;
             // A page cannot tell whether the whole answer is small enough for rows without events.
             query.fill = None;
         }
@@ -137,16 +135,6 @@ impl Pages {
     /// If no group can be split.
     pub fn split(&mut self) -> Result<(), PageTooLarge> {
         self.split_page(None)
-    }
-
-    /// Reacts to a member of an earlier version, which refuses the limit of a page. Returns `false` if the refusal has another cause.
-    pub fn accept_limit(&mut self, refusal: &str) -> bool {
-        Cause::from_released_text(refusal) == Cause::PageTooLong && self.shorten_pages()
-    }
-
-    /// Returns `false` if the pages are short already.
-    fn shorten_pages(&mut self) -> bool {
-        std::mem::replace(&mut self.page_rows, FIRST_PAGE_ROWS) > FIRST_PAGE_ROWS
     }
 
     /// Returns whether the next page is the query itself.

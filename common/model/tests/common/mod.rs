@@ -97,7 +97,6 @@ impl Cluster {
             schema: Arc::new(Schema::default()),
             shards: ShardCount::new(shards).unwrap(),
             times,
-            dimension_values: 2,
         };
         let shards = rules.shards.shards().map(|id| Shard::new(id, rules.clone())).collect();
         Self { shards, nodes, rules, hot_keys: HotKeySplitting::default(), merges_buckets: false }

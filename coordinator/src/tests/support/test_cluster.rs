@@ -143,12 +143,7 @@ impl Drop for TestCluster {
 }
 
 pub(crate) fn rules(config: &CoordinatorConfig) -> ShardRules {
-    ShardRules {
-        schema: Arc::clone(&config.schema),
-        shards: config.shards,
-        times: TimeRules::default(),
-        dimension_values: u32::MAX,
-    }
+    ShardRules { schema: Arc::clone(&config.schema), shards: config.shards, times: TimeRules::default() }
 }
 
 /// Counts events on all nodes that own their shards.

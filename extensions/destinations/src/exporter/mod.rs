@@ -149,7 +149,11 @@ impl SegmentExporter {
             return Step::Idle;
         }
         // Any other segment waits for the converter.
-        let next = self.backlog.iter().find(|raw| is_table(&raw.segment) && !self.damaged.contains(&raw.name)).cloned();
+        let next = self
+            .backlog
+            .iter()
+            .find(|raw| is_table(&raw.segment) && !self.damaged.contains(&raw.name))
+            .cloned();
         let Some(raw) = next else {
             self.archive = ArchiveReader::default();
             let some_damaged = !std::mem::take(&mut self.damaged).is_empty();

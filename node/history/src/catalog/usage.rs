@@ -7,7 +7,7 @@ use super::DayForm;
 use crate::catalog::{DayHistory, History};
 use crate::day::{DAY_SECONDS, DayStart};
 use crate::format::table::is_table;
-use crate::jobs::retention::Retention;
+use crate::retention::Retention;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;

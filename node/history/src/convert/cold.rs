@@ -27,7 +27,11 @@ pub(super) async fn make_parts(context: &JobContext, days: &[DayStart]) -> Resul
     Ok(true)
 }
 
-async fn parts(context: &JobContext, table: &v1::Segment, day: DayStart) -> Result<Vec<WrittenCold>, JobError> {
+async fn parts(
+    context: &JobContext,
+    table: &v1::Segment,
+    day: DayStart,
+) -> Result<Vec<WrittenCold>, JobError> {
     let store = context.segments();
     let mut old = ColdFile::open(store, table).await?;
     let sites: Vec<String> = old.footer.sites().map(str::to_owned).collect();
@@ -47,12 +51,14 @@ async fn parts(context: &JobContext, table: &v1::Segment, day: DayStart) -> Resu
         return Ok(vec![(part, buckets().map(DayStart::of).collect())]);
     }
     let file = ColdFile::open(store, table).await?;
-    let written = rewrite_cold(context, table, file, |_, section, position| section.slice(position).map(Some)).await?;
+    let written =
+        rewrite_cold(context, table, file, |_, section, position| section.slice(position).map(Some)).await?;
     // No raw events are left to repair these days from, so all of the copy is read back.
     let parts: Vec<v1::Segment> = written.iter().map(|(part, _)| part.clone()).collect();
     let mut new = ColdFile::open_all(store, &parts).await?;
     for site in sites {
-        if content_hash(&mut new, &site).await? != content_hash(std::slice::from_mut(&mut old), &site).await? {
+        if content_hash(&mut new, &site).await? != content_hash(std::slice::from_mut(&mut old), &site).await?
+        {
             return Err(JobError::Miscounted { day, site });
         }
     }

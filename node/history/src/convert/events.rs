@@ -42,8 +42,13 @@ pub(super) struct Recounted {
     pub(super) is_whole: bool,
 }
 
-pub(super) async fn recount(context: &JobContext, old: &DayRecord, schema: &Arc<Schema>) -> Result<Recounted, JobError> {
-    let flushes: Vec<v1::Segment> = old.buckets().filter_map(|bucket| old.raw_events(bucket)).flatten().cloned().collect();
+pub(super) async fn recount(
+    context: &JobContext,
+    old: &DayRecord,
+    schema: &Arc<Schema>,
+) -> Result<Recounted, JobError> {
+    let flushes: Vec<v1::Segment> =
+        old.buckets().filter_map(|bucket| old.raw_events(bucket)).flatten().cloned().collect();
     if flushes.is_empty() {
         return Ok(Recounted { record: old.clone(), tables: Vec::new(), is_whole: false });
     }
@@ -53,13 +58,15 @@ pub(super) async fn recount(context: &JobContext, old: &DayRecord, schema: &Arc<
     let has_all_blocks = old.buckets().all(|bucket| {
         let copied = written.blocks.get(&bucket);
         covered.shards_of(bucket).iter().all(|(shard, blocks)| {
-            blocks.is_empty() || copied.and_then(|copied| copied.get(shard)).is_some_and(|copied| copied.includes(blocks))
+            blocks.is_empty()
+                || copied.and_then(|copied| copied.get(shard)).is_some_and(|copied| copied.includes(blocks))
         })
     });
     // Tables keep forgotten events, and raw segments have lost them.
     let is_whole = has_all_blocks
         && old.raw_files().iter().all(|raw| is_table(raw) || raw.removed_events == 0)
-        && (written.has_dropped_blocks || find_difference(context, &receipts, &written.tables).await?.is_none());
+        && (written.has_dropped_blocks
+            || find_difference(context, &receipts, &written.tables).await?.is_none());
     let mut record = old.clone();
     record.map_raw_events(|raw| written.flushes.remove(&flush_name(raw)?));
     Ok(Recounted { record, tables: written.tables, is_whole })
@@ -67,13 +74,19 @@ pub(super) async fn recount(context: &JobContext, old: &DayRecord, schema: &Arc<
 
 /// Returns the day with a table in the place of each commit's raw segment, and of its rows if both have the same receipts. Only the next
 /// replacement names these tables.
-pub(super) async fn with_table_commits(context: &JobContext, day: &DayHistory) -> Result<DayHistory, JobError> {
+pub(super) async fn with_table_commits(
+    context: &JobContext,
+    day: &DayHistory,
+) -> Result<DayHistory, JobError> {
     let mut moved: BTreeMap<&str, v1::Segment> = BTreeMap::new();
     for commit in day.commits() {
-        let Some((rows, raw)) = commit.queried().zip(commit.raw()).filter(|(rows, _)| !is_table(rows)) else { continue };
+        let Some((rows, raw)) = commit.queried().zip(commit.raw()).filter(|(rows, _)| !is_table(rows)) else {
+            continue;
+        };
         let schema = Arc::clone(context.segments().footer(rows).await?.schema());
         let receipts = receipts(context, std::slice::from_ref(rows)).await?;
-        let Written { tables, flushes, .. } = write_tables(context, day.start(), vec![raw.clone()], &schema, &receipts).await?;
+        let Written { tables, flushes, .. } =
+            write_tables(context, day.start(), vec![raw.clone()], &schema, &receipts).await?;
         if find_difference(context, &receipts, &tables).await?.is_none() {
             moved.extend([&*rows.path].into_iter().zip(tables));
         }
@@ -96,7 +109,11 @@ async fn receipts(context: &JobContext, segments: &[v1::Segment]) -> Result<Rece
 }
 
 /// Returns a site whose receipts of the whole day differ in the tables.
-async fn find_difference(context: &JobContext, old: &Receipts, tables: &[v1::Segment]) -> Result<Option<String>, JobError> {
+async fn find_difference(
+    context: &JobContext,
+    old: &Receipts,
+    tables: &[v1::Segment],
+) -> Result<Option<String>, JobError> {
     let new = receipts(context, tables).await?;
     let differs = |site: &&String| day_facts(old, site) != day_facts(&new, site);
     Ok(old.keys().chain(new.keys()).find(differs).cloned())
@@ -131,7 +148,8 @@ async fn write_tables(
 ) -> Result<Written, JobError> {
     // A table can have many flushes, and the reader keeps only the last table.
     flushes.sort_by(|a, b| a.path.cmp(&b.path));
-    let named: Vec<(BucketSegment, &v1::Segment)> = flushes.iter().filter_map(|raw| Some((flush_name(raw)?, raw))).collect();
+    let named: Vec<(BucketSegment, &v1::Segment)> =
+        flushes.iter().filter_map(|raw| Some((flush_name(raw)?, raw))).collect();
     let mut duplicates = duplicates_by_bucket(receipts, named.iter().map(|(name, _)| name.bucket).collect());
     let shards = context.settings.shards;
     let archive = ArchiveReader::default();
@@ -151,15 +169,20 @@ async fn write_tables(
                 duplicates: duplicates.remove(&name.bucket).unwrap_or_default(),
                 shards,
             };
-            let copy = move || flush.add_to(&mut writer, &mut written).map(|has_blocks| (writer, written, has_blocks));
+            let copy = move || {
+                flush.add_to(&mut writer, &mut written).map(|has_blocks| (writer, written, has_blocks))
+            };
             let has_blocks;
-            (writer, written, has_blocks) =
-                work::run_on_own_thread(copy).await.map_err(|source| JobError::Block { bucket: name.bucket, source })?;
+            (writer, written, has_blocks) = work::run_on_own_thread(copy)
+                .await
+                .map_err(|source| JobError::Block { bucket: name.bucket, source })?;
             copied.extend(has_blocks.then_some((name, raw)));
         }
         if !copied.is_empty() {
             let table = put_table(context, day, writer).await?;
-            written.flushes.extend(copied.into_iter().map(|(name, raw)| (name.clone(), moved_flush(raw, &table))));
+            written
+                .flushes
+                .extend(copied.into_iter().map(|(name, raw)| (name.clone(), moved_flush(raw, &table))));
             written.tables.push(table);
         }
     }
@@ -207,14 +230,20 @@ impl FlushCopy {
                 writer.begin_flush((bucket, attempt), duplicates);
             }
             let first = writer.event_count();
-            writer.mark_forgotten(self.old.forgotten.range(start..end).map(|event| first + (event - start) as usize));
+            writer.mark_forgotten(
+                self.old.forgotten.range(start..end).map(|event| first + (event - start) as usize),
+            );
             decoded.read(block, self.shards)?;
             // A block of format 1 has the events of all its buckets.
             writer.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
         }
         // `forget` has deleted all events. Without a flush, a search would take the bucket for expired, and a flush needs a block.
         if let Some(duplicates) = duplicates.take_if(|_| self.old.blocks.is_empty()) {
-            let id = BlockId { producer: ProducerId::from_u128(attempt.into()), shard: self.shards.shard_of(0), seq: 1 };
+            let id = BlockId {
+                producer: ProducerId::from_u128(attempt.into()),
+                shard: self.shards.shard_of(0),
+                seq: 1,
+            };
             writer.begin_flush((bucket, attempt), duplicates);
             writer.push_part(id, &decoded, BlockPart::default());
         }

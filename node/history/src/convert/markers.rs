@@ -16,13 +16,21 @@ use std::future::pending;
 use tidemark_proto::v1;
 
 /// Adapts the markers of a day to its next record.
-pub(super) async fn adapt(context: &JobContext, day: &DayHistory, record: &DayRecord) -> Result<(), JobError> {
+pub(super) async fn adapt(
+    context: &JobContext,
+    day: &DayHistory,
+    record: &DayRecord,
+) -> Result<(), JobError> {
     let store = &context.segments().store;
     let policy = context.segments().retry(DESTINATIONS);
     let old_flushes = day_flushes(day);
     let archive = ArchiveReader::default();
     for marker in retry(&policy, pending(), || store.list(DESTINATIONS)).await? {
-        let Ok(ObjectPath::Exported { destination, segment: name, events: Some(exported) }) = marker.path.parse() else { continue };
+        let Ok(ObjectPath::Exported { destination, segment: name, events: Some(exported) }) =
+            marker.path.parse()
+        else {
+            continue;
+        };
         let Some(old) = old_flushes.iter().find(|old| old.name == name) else { continue };
         let mut flushes = record.raw_events(name.bucket).into_iter().flatten();
         let Some(new) = flushes.find(|new| flush_name(new).as_ref() == Some(&name)) else { continue };
@@ -64,11 +72,20 @@ mod tests {
 
     #[test]
     fn a_marker_keeps_only_the_events_that_come_first_in_both_orders() {
-        let blocks = |seqs: [u64; 3]| seqs.map(|seq| v1::Block { seq, event_count: 10, ..v1::Block::default() });
-        for (order, exported, expected) in
-            [([1, 2, 3], 25, 25), ([2, 1, 3], 25, 25), ([2, 1, 3], 15, 5), ([3, 1, 2], 20, 0), ([1, 3, 2], 20, 10)]
-        {
-            assert_eq!(common_start(&blocks([1, 2, 3]), &blocks(order), exported), expected, "{order:?}, {exported}");
+        let blocks =
+            |seqs: [u64; 3]| seqs.map(|seq| v1::Block { seq, event_count: 10, ..v1::Block::default() });
+        for (order, exported, expected) in [
+            ([1, 2, 3], 25, 25),
+            ([2, 1, 3], 25, 25),
+            ([2, 1, 3], 15, 5),
+            ([3, 1, 2], 20, 0),
+            ([1, 3, 2], 20, 10),
+        ] {
+            assert_eq!(
+                common_start(&blocks([1, 2, 3]), &blocks(order), exported),
+                expected,
+                "{order:?}, {exported}"
+            );
         }
     }
 }

@@ -32,16 +32,17 @@ pub use rules::with_stored_forms;
 
 use crate::catalog::part::is_part;
 use crate::catalog::{
-    DayForm, DayHistory, DayRecord, FORMAT_WITHOUT_LIMIT, History, HistoryFault, LAST_UNNUMBERED_FORMAT, RefreshScope,
+    DayForm, DayHistory, DayRecord, FORMAT_WITHOUT_LIMIT, History, HistoryFault, LAST_UNNUMBERED_FORMAT,
+    RefreshScope,
 };
 use crate::day::DayStart;
 use crate::format::STORE_FORMAT;
 use crate::format::table::is_table;
 use crate::jobs::files::inputs::by_schema;
 use crate::jobs::files::row_files::{DaySegments, make_rows};
+use crate::jobs::frozen::compacted_rows;
 use crate::jobs::merge::{Schedule, compacted};
 use crate::jobs::rebuild::with_earlier_rebuilds;
-use crate::jobs::frozen::compacted_rows;
 use crate::jobs::steps::day::{check_damage_except, with_coverage};
 use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
 use crate::jobs::steps::replace::{ReplaceAttempt, is_outdated, replace};
@@ -101,7 +102,11 @@ fn check_records(history: &History, day: &DayHistory) -> Result<(), JobError> {
 ///
 /// # Errors
 /// See [`JobError`]. The days keep their old files then.
-pub fn run<'a>(context: &'a JobContext, step: &'a Step, schema: &'a Schema) -> BoxFuture<'a, Result<bool, JobError>> {
+pub fn run<'a>(
+    context: &'a JobContext,
+    step: &'a Step,
+    schema: &'a Schema,
+) -> BoxFuture<'a, Result<bool, JobError>> {
     Box::pin(async move {
         context.catalog.refresh(RefreshScope::Days(&step.days)).await?;
         if !cold::make_parts(context, &step.days).await? {
@@ -126,7 +131,11 @@ pub fn run<'a>(context: &'a JobContext, step: &'a Step, schema: &'a Schema) -> B
 }
 
 /// Returns the next record of a day, after a comparison of its new parts with its tables.
-async fn checked_record(context: &JobContext, day: &DayHistory, schema: &Schema) -> Result<DayRecord, JobError> {
+async fn checked_record(
+    context: &JobContext,
+    day: &DayHistory,
+    schema: &Schema,
+) -> Result<DayRecord, JobError> {
     let record = match day.record().filter(|record| record.format < STORE_FORMAT) {
         Some(old) => {
             let mut record = converted(context, old, schema).await?;
@@ -194,7 +203,8 @@ async fn from_rows(context: &JobContext, old: &DayRecord) -> Result<DayRecord, J
 async fn from_tables(context: &JobContext, old: &DayRecord, schema: &Schema) -> Result<DayRecord, JobError> {
     let schemas = stored_schemas(context, old).await?;
     let wider = widened(&schemas, schema);
-    let may_repeat_blocks = old.format == FORMAT_WITHOUT_LIMIT && events::has_surplus_blocks(context, old).await?;
+    let may_repeat_blocks =
+        old.format == FORMAT_WITHOUT_LIMIT && events::has_surplus_blocks(context, old).await?;
     if old.has_all_raw_events()
         && let Some(schema) = wider.or_else(|| joined(&schemas).filter(|_| may_repeat_blocks))
     {

@@ -9,7 +9,10 @@ use tidemark_model::data::schema::{LATEST_DIMENSIONS, Schema};
 const NARROW_DIMENSIONS: usize = 32;
 
 /// Returns the distinct schemas of the files that queries read. Leaves out damaged cold tables, which the tables can replace.
-pub(super) async fn stored_schemas(context: &JobContext, record: &DayRecord) -> Result<Vec<Arc<Schema>>, JobError> {
+pub(super) async fn stored_schemas(
+    context: &JobContext,
+    record: &DayRecord,
+) -> Result<Vec<Arc<Schema>>, JobError> {
     let mut schemas = Vec::new();
     for table in record.form.cold_tables() {
         match context.segments().cold_footer(table).await {

@@ -15,6 +15,14 @@ pub enum WriteError {
     /// The rows violate the invariants of `SegmentRows`: a bug in the caller.
     #[error("invalid rows: {0}")]
     Rows(&'static str),
+    /// The caller must validate blocks first.
+    #[error("block {at} of the segment is malformed: {what}")]
+    Block {
+        /// Position of the block in the input.
+        at: usize,
+        /// Fault of the block.
+        what: String,
+    },
     /// Error of the Parquet writer.
     #[error("writing Parquet failed")]
     Parquet(#[from] ParquetError),

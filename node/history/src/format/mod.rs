@@ -29,10 +29,10 @@ mod shard_set;
 pub mod table;
 
 pub use encoded::EncodedSegment;
-pub use shard_set::ShardSet;
 pub(crate) use error::FormatError;
 pub use error::{SegmentError, WriteError};
 pub(crate) use fetched_ranges::{FetchedRanges, merge_ranges};
+pub use shard_set::ShardSet;
 
 /// Number of the format that this program writes. The [converter](crate::convert) brings older days to it.
 pub const STORE_FORMAT: u32 = 7;

@@ -71,7 +71,7 @@ impl ShardSet {
         both
     }
 
-    pub(super) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.words.capacity() * size_of::<u64>()
     }
 

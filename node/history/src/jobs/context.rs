@@ -7,6 +7,7 @@ use crate::catalog::Catalog;
 use crate::format::cold::OldEvents;
 use crate::jobs::files::inputs::InputLoader;
 use crate::jobs::files::segment_store::SegmentStore;
+use crate::rules::StoreRules;
 use crate::store::Store;
 use crate::store::retry::{SplitMix64, writer_seed};
 use parking_lot::Mutex;
@@ -59,6 +60,12 @@ impl JobSettings {
             calendars: SiteCalendars::default(),
             old_events: BTreeMap::new(),
         }
+    }
+
+    /// Returns these settings with the time zones and the forms of months that a store's rules have.
+    #[must_use]
+    pub fn with_rules(self, rules: &StoreRules) -> Self {
+        Self { calendars: rules.calendars.clone(), old_events: rules.old_events.clone(), ..self }
     }
 }
 

@@ -37,7 +37,9 @@ pub fn erase<'a>(context: &'a JobContext, site: &'a str) -> BoxFuture<'a, Result
         let mut outcome = Ok(());
         for day in days {
             match erase_day(context, day, site).await {
-                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) => {
+                Err(error)
+                    if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) =>
+                {
                     outcome = Err(error)
                 }
                 other => other?,
@@ -111,7 +113,11 @@ async fn has_site(context: &JobContext, table: &v1::Segment, site: &str) -> Resu
     Ok(context.segments().footer(table).await?.sites().into_iter().any(|other| is_same_site(other, site)))
 }
 
-async fn rows_without_site(context: &JobContext, record: &DayRecord, site: &str) -> Result<ReplacedTables, JobError> {
+async fn rows_without_site(
+    context: &JobContext,
+    record: &DayRecord,
+    site: &str,
+) -> Result<ReplacedTables, JobError> {
     let mut replaced = ReplacedTables::new();
     let five_minutes = record.form.five_minutes().iter().map(|rows| (rows, false));
     for (rows, is_daily) in five_minutes.chain(record.form.day_rows().iter().map(|rows| (rows, true))) {
@@ -122,7 +128,8 @@ async fn rows_without_site(context: &JobContext, record: &DayRecord, site: &str)
         let copy = copy_sites(context, rows, |other| !is_same_site(other, site)).await?;
         let writer = context.settings.writer.clone();
         let name = DaySegment { day: record.start(), writer, attempt: context.attempt(), n: 0 };
-        let path = if is_daily { ObjectPath::DayRows(name) } else { ObjectPath::DayFiveMinutes(name) }.to_string();
+        let path =
+            if is_daily { ObjectPath::DayRows(name) } else { ObjectPath::DayFiveMinutes(name) }.to_string();
         replaced.insert(rows.path.clone(), copy.to_segment(&path));
         context.segments().put(&path, copy.bytes).await?;
     }

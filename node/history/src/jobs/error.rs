@@ -53,7 +53,9 @@ pub enum JobError {
     #[error("other writers replaced the same days at every attempt: try again later")]
     Busy,
     /// Start a node, and wait until it has converted the day.
-    #[error("{0} is not converted yet: start a node, and try again when `tidemark status` shows no conversion")]
+    #[error(
+        "{0} is not converted yet: start a node, and try again when `tidemark status` shows no conversion"
+    )]
     Unconverted(DayStart),
     /// Restore the raw events of the day.
     #[error("the raw events of {site} on {day} are not those that its receipts have counted")]
@@ -77,9 +79,7 @@ impl JobError {
         match self {
             Self::Object(error) => error.is_damage(),
             Self::Coverage(error) => error.is_damage(),
-            Self::Damaged { .. }
-            | Self::Block { .. }
-            | Self::Miscounted { .. } => true,
+            Self::Damaged { .. } | Self::Block { .. } | Self::Miscounted { .. } => true,
             _ => false,
         }
     }

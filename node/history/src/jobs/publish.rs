@@ -58,7 +58,9 @@ impl RowSource {
 pub fn row_sources(day: &DayHistory) -> Vec<RowSource> {
     let replaced = match day.form() {
         DayForm::Commits | DayForm::Compacted { .. } | DayForm::Expired => None,
-        DayForm::Rows { days, .. } if day.form().has_only_day_rows() => Some(SourceContent::DayRows(days.clone())),
+        DayForm::Rows { days, .. } if day.form().has_only_day_rows() => {
+            Some(SourceContent::DayRows(days.clone()))
+        }
         DayForm::Rows { five_minutes, .. } => Some(SourceContent::FiveMinutes(five_minutes.clone())),
         DayForm::Cold { .. } => Some(SourceContent::Cold(day.clone())),
     };

@@ -5,8 +5,8 @@
 
 use super::scan_request::ScanRequest;
 use super::shard_filter::{RowShardFilter, SegmentFilter, ShardFilter};
-use super::shard_set::ShardSet;
 use crate::day::{DAY_SECONDS, DayStart};
+use crate::format::ShardSet;
 use crate::format::scan::read::{FrameRead, read_together};
 use crate::format::scan::{Footer, ReadPlan, Selection};
 use crate::format::{FetchedRanges, SegmentError};

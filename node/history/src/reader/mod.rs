@@ -34,11 +34,11 @@ mod piece;
 mod scan_request;
 mod shard_filter;
 
+pub use crate::format::ShardSet;
 pub use budget::ReadBudget;
 pub use error::ReadError;
 pub use scan_request::ScanRequest;
 pub use shard_filter::ShardFilter;
-pub use crate::format::ShardSet;
 
 use crate::format::SegmentError;
 use crate::format::cold::ColdFooter;

@@ -3,7 +3,7 @@
 //! Owns: the filter, and its application to one segment.
 //! Does not own: the reasons (the node's shards know the buckets that memory answers for).
 
-use super::shard_set::ShardSet;
+use crate::format::ShardSet;
 use std::collections::BTreeMap;
 use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;

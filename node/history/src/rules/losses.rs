@@ -4,7 +4,7 @@ use super::StoreRules;
 use crate::catalog::usage::{StoredSize, sizes_by_day};
 use crate::catalog::{DayForm, DayHistory, History};
 use crate::format::cold::OldEvents;
-use crate::jobs::retention::Retention;
+use crate::retention::Retention;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;

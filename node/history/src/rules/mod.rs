@@ -13,28 +13,21 @@ mod losses;
 
 pub use losses::{Loss, LossKind, losses, losses_without_record};
 
-use crate::catalog::History;
-use crate::day::DayStart;
 use crate::format::cold::OldEvents;
 use crate::format::record::{self, RecordError, RecordFault, RecordKind};
-use crate::jobs::JobSettings;
-use crate::jobs::files::segment_store::SegmentStore;
-use crate::jobs::retention::Retention;
+use crate::retention::Retention;
 use crate::store::{ObjectInfo, Store, StoreError};
-use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::cardinality::DEFAULT_LIMIT;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 
 pub(crate) const FOLDER: &str = "rules";
-const PREFIX: &str = "rules/node-";
+pub(crate) const PREFIX: &str = "rules/node-";
 
 /// Interval at which a node records its rules again.
 pub const RECORD_EVERY: Duration = Duration::from_hours(1);
@@ -55,12 +48,10 @@ pub enum RulesError {
 }
 
 /// Settings that shape stored data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoreRules {
     /// Dimensions and measures.
     pub schema: Arc<Schema>,
-    /// Limit on values that programs of 0.5.0 apply to this store.
-    pub dimension_values: u32,
     /// Time zones of sites. The store does not record their first days of weeks.
     pub calendars: SiteCalendars,
     /// Form of events in months, by site; `*` stands for all other sites.
@@ -69,28 +60,14 @@ pub struct StoreRules {
     pub retention: Retention,
 }
 
-impl Default for StoreRules {
-    fn default() -> Self {
-        Self {
-            schema: Arc::default(),
-            dimension_values: DEFAULT_LIMIT,
-            calendars: SiteCalendars::default(),
-            old_events: BTreeMap::new(),
-            retention: Retention::default(),
-        }
-    }
-}
-
-/// Tags 10, 13 and 14 are reserved.
+/// Tags 3, 10, 13 and 14 are reserved.
 #[derive(Clone, PartialEq, prost::Message)]
-struct RulesMessage {
+pub(crate) struct RulesMessage {
     #[prost(string, repeated, tag = "1")]
     dimensions: Vec<String>,
     /// In the syntax of the schema.
     #[prost(string, repeated, tag = "2")]
     measures: Vec<String>,
-    #[prost(uint32, tag = "3")]
-    dimension_values: u32,
     #[prost(btree_map = "string, string", tag = "4")]
     timezones: BTreeMap<String, String>,
     #[prost(btree_map = "string, string", tag = "5")]
@@ -101,13 +78,13 @@ struct RulesMessage {
     keep_raw_ms: u64,
     #[prost(uint64, tag = "8")]
     keep_days_ms: u64,
-    /// Not set by version 0.4.0, which ignores it.
+    /// A stored record may lack it.
     #[prost(int64, optional, tag = "9")]
-    recorded_at_ms: Option<i64>,
-    /// Set by 0.5.0 if `dimensions` has only as many as 0.4.0 reads.
+    pub(crate) recorded_at_ms: Option<i64>,
+    /// A stored record has this if its `dimensions` are only the first 32.
     #[prost(string, repeated, tag = "11")]
     all_dimensions: Vec<String>,
-    /// Not set by version 0.4.0, whose edges fill every default name.
+    /// See [`Schema::own_defaults`].
     #[prost(string, repeated, tag = "12")]
     own_defaults: Vec<String>,
     /// See [`Schema::latest_defaults`].
@@ -136,15 +113,6 @@ impl RulesRecord {
 }
 
 impl StoreRules {
-    /// Returns the settings of jobs that follow these rules.
-    pub fn job_settings(&self, shards: ShardCount, writer: NodeId, seed: u64) -> JobSettings {
-        JobSettings {
-            calendars: self.calendars.clone(),
-            old_events: self.old_events.clone(),
-            ..JobSettings::new(shards, writer, seed)
-        }
-    }
-
     /// Returns these rules, changed so that they also keep everything that `other` keeps. The schema and the time zones stay.
     #[must_use]
     pub fn agreed_with(self, other: &Self) -> Self {
@@ -162,12 +130,7 @@ impl StoreRules {
             raw: self.retention.raw.max(other.retention.raw),
             days: self.retention.days.max(other.retention.days),
         };
-        Self {
-            dimension_values: self.dimension_values.max(other.dimension_values),
-            old_events,
-            retention,
-            ..self
-        }
+        Self { old_events, retention, ..self }
     }
 
     /// Records these rules as those of a node.
@@ -187,7 +150,7 @@ impl StoreRules {
         store.delete(&format!("{PREFIX}{node}")).await
     }
 
-    /// Reads the rules of a node; `None` if it has recorded none, like the versions up to 0.3.0.
+    /// Reads the rules of a node; `None` if it has recorded none.
     ///
     /// # Errors
     /// See [`RulesError`].
@@ -208,29 +171,16 @@ impl StoreRules {
             record.recorded_at = record.recorded_at.map(|at| at.min(modified));
             records.push(record);
         }
-        // Records without a time are from before an upgrade. They come last, in the order of their objects.
+        // Records without a time come last, in the order of their objects.
         records.sort_by_key(|record| Reverse(record.recorded_at));
         Ok(records.into_iter().map(|record| record.rules).reduce(|newer, older| newer.agreed_with(&older)))
     }
 
-    /// Returns these rules with the schema and the time zones of the newest stored day, for a store without recorded rules. Keeps what
-    /// cannot be read.
-    pub async fn with_stored_forms(mut self, store: &Store, history: &History, shards: ShardCount) -> Self {
-        if let Some(schema) = newest_schema(&SegmentStore::new(store.clone(), shards, 0), history).await {
-            self.schema = schema;
-        }
-        if let Some(record) = history.all_days().rev().find_map(|day| day.record()) {
-            self.calendars = record.calendars();
-        }
-        self
-    }
-
-    fn to_message(&self, now: EventTime) -> RulesMessage {
+    pub(crate) fn to_message(&self, now: EventTime) -> RulesMessage {
         let timezones = self.calendars.timezones();
         RulesMessage {
             dimensions: self.schema.dimensions().to_vec(),
             measures: self.schema.measures().iter().map(ToString::to_string).collect(),
-            dimension_values: self.dimension_values,
             timezones: timezones.map(|(site, zone)| (site.to_owned(), zone.name().to_owned())).collect(),
             old_events: self
                 .old_events
@@ -258,7 +208,6 @@ impl StoreRules {
                     .with_own_defaults(&message.own_defaults)
                     .with_latest_defaults(&message.latest_defaults),
             ),
-            dimension_values: message.dimension_values.max(1),
             calendars: SiteCalendars::new(parse_by_site(message.timezones)?, []),
             old_events: parse_by_site(message.old_events)?,
             retention: Retention {
@@ -309,43 +258,6 @@ pub async fn renew_after_stop(store: &Store, starting: &NodeId, now: EventTime) 
     Ok(())
 }
 
-/// Rules of version 0.4.0. Only their object has their time, and a copy loses that.
-pub(crate) struct UndatedRules<'a> {
-    node: &'a str,
-    message: RulesMessage,
-}
-
-impl<'a> UndatedRules<'a> {
-    /// Returns `None` for any other object.
-    pub(crate) fn decode(path: &'a str, bytes: &[u8]) -> Option<Self> {
-        let node = path.strip_prefix(PREFIX)?;
-        let message: RulesMessage = record::decode(RecordKind::Rules, bytes).ok()?;
-        message.recorded_at_ms.is_none().then_some(Self { node, message })
-    }
-
-    /// Returns the time of the node's last commit or replacement that is in effect.
-    pub(crate) fn last_write(&self, history: &History) -> Option<EventTime> {
-        let mut writes = Vec::new();
-        for day in history.all_days() {
-            writes.extend(
-                day.commits().map(|commit| (commit.message().committed_at_ms, &commit.message().writer)),
-            );
-            writes.extend(
-                day.replacement().map(|replacement| (replacement.committed_at_ms, &replacement.writer)),
-            );
-        }
-        writes.retain(|(_, writer)| *writer == self.node);
-        writes.into_iter().map(|(at_ms, _)| EventTime::from_unix_ms(at_ms)).max()
-    }
-
-    pub(crate) fn encode_with_time(self, time: EventTime) -> Bytes {
-        record::encode(
-            RecordKind::Rules,
-            &RulesMessage { recorded_at_ms: Some(time.as_unix_ms()), ..self.message },
-        )
-    }
-}
-
 async fn current_records(store: &Store) -> Result<Vec<(EventTime, NodeId)>, StoreError> {
     let mut nodes = Vec::new();
     for object in store.list(FOLDER).await? {
@@ -366,27 +278,6 @@ fn parse_by_site<T: std::str::FromStr>(texts: BTreeMap<String, String>) -> Optio
     texts.into_iter().map(|(site, text)| Some((site, text.parse().ok()?))).collect()
 }
 
-/// Returns the schema of the last commit, or else that of the last day with segments.
-async fn newest_schema(store: &SegmentStore, history: &History) -> Option<Arc<Schema>> {
-    let commits = history.all_days().flat_map(|day| day.commits());
-    let last_commit =
-        commits.max_by_key(|commit| commit.message().committed_at_ms).and_then(|commit| commit.queried());
-    if let Some(segment) = last_commit {
-        return Some(Arc::clone(store.footer(segment).await.ok()?.schema()));
-    }
-    let days: Vec<DayStart> = history.all_days().rev().map(|day| day.start()).collect();
-    for day in days {
-        let form = history.day(day)?.form();
-        if let Some(segment) = form.finest_segments().last() {
-            return Some(Arc::clone(store.footer(segment).await.ok()?.schema()));
-        }
-        if let Some(segment) = form.cold_tables().last() {
-            return Some(Arc::clone(store.cold_footer(segment).await.ok()?.schema()));
-        }
-    }
-    None
-}
-
 /// Returns the objects of a list that have the rules of nodes that are long gone.
 pub(crate) fn outdated(listed: &[ObjectInfo]) -> Vec<&ObjectInfo> {
     let rules = listed.iter().filter(|object| object.path.starts_with(PREFIX));
@@ -397,21 +288,7 @@ pub(crate) fn outdated(listed: &[ObjectInfo]) -> Vec<&ObjectInfo> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::CatalogSettings;
-    use crate::jobs::transfer::RetryingStore;
-    use crate::jobs::transfer::backup::Backups;
-    use crate::jobs::transfer::relocation::move_store;
-    use crate::store::join::join;
     use object_store::memory::InMemory;
-    use tidemark_model::data::time::Clock;
-
-    struct FixedClock(EventTime);
-
-    impl Clock for FixedClock {
-        fn now(&self) -> EventTime {
-            self.0
-        }
-    }
 
     fn rules(days: u64, forms: &[(&str, OldEvents)]) -> StoreRules {
         StoreRules {
@@ -440,7 +317,7 @@ mod tests {
         assert_eq!(StoreRules::read_current(&store).await.unwrap(), None);
         let calendars = SiteCalendars::new([("a".to_owned(), "Asia/Tokyo".parse().unwrap())], []);
         let long = StoreRules { calendars: calendars.clone(), ..rules(900, &[("a", OldEvents::Returning)]) };
-        let short = StoreRules { calendars, dimension_values: 5, ..rules(40, &[]) };
+        let short = StoreRules { calendars, ..rules(40, &[]) };
         let [a, b] = ["a", "b"].map(|id| NodeId::new(id).unwrap());
         long.record(&store, &a, EventTime::EPOCH).await.unwrap();
         short.record(&store, &b, EventTime::EPOCH).await.unwrap();
@@ -464,28 +341,6 @@ mod tests {
             last.record(&store, &NodeId::new("z").unwrap(), now).await.unwrap();
             store.put("rules/node-a", record::encode(RecordKind::Rules, &earlier)).await.unwrap();
             assert_eq!(StoreRules::read_current(&store).await.unwrap().as_ref(), Some(&last));
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn backups_and_moves_keep_the_time_of_rules_that_have_none() {
-        let objects = Arc::new(InMemory::new());
-        let stores = [Arc::clone(&objects), Arc::default(), Arc::default(), Arc::default()]
-            .map(|objects: Arc<InMemory>| Store::of(objects));
-        let [source, location, restored, moved] =
-            stores.clone().map(|store| RetryingStore::new(store, CatalogSettings::new(1)));
-        join(&stores[0], ShardCount::DEFAULT, None, 1).await.unwrap();
-        let undated = RulesMessage { recorded_at_ms: None, ..rules(40, &[]).to_message(EventTime::EPOCH) };
-        stores[0].put("rules/node-a", record::encode(RecordKind::Rules, &undated)).await.unwrap();
-        let modified = stores[0].list(FOLDER).await.unwrap()[0].modified;
-
-        let backups = Backups::at(location);
-        let time = backups.take(&source, &FixedClock(modified)).await.unwrap().time;
-        backups.restore(time, &restored).await.unwrap();
-        move_store(&RetryingStore::new(Store::of(objects), CatalogSettings::new(1)), &moved).await.unwrap();
-        for copy in &stores[2..] {
-            let record = RulesRecord::read(copy, &NodeId::new("a").unwrap()).await.unwrap().unwrap();
-            assert_eq!((record.rules, record.recorded_at), (rules(40, &[]), Some(modified)));
         }
     }
 

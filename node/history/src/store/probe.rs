@@ -3,6 +3,7 @@
 //! Owns: the test of create-if-absent, and the facts that all members of a store agree on (the object `cluster`).
 //! Does not own: retries while the store is unavailable.
 
+use crate::format::STORE_FORMAT;
 use crate::format::record::{self, RecordError, RecordKind};
 use crate::store::paths::ObjectPath;
 use crate::store::retry::Retryable;
@@ -120,13 +121,12 @@ async fn at_once(store: &Store, path: &str, unique: u64) -> Result<Option<&'stat
 struct ClusterFacts {
     #[prost(uint32, tag = "1")]
     shard_count: u32,
-    /// Without it, 0.5.0 would write the format of 0.1.0 into an empty store.
-    #[prost(bool, tag = "2")]
-    has_tables: bool,
     /// Random number of the last restore; 0 if there was none.
     #[prost(fixed64, tag = "3")]
     restore: u64,
-    // Tag 4 is reserved.
+    /// Newest format that the store may have; 0 if that is below 7. Tags 2 and 4 are reserved.
+    #[prost(uint32, tag = "5")]
+    format: u32,
 }
 
 /// Origin of a store.
@@ -158,6 +158,11 @@ pub enum ClusterError {
         /// Shard count of this member.
         configured: u32,
     },
+    /// Use the program that has written the store, or restore a backup from before that.
+    #[error(
+        "the store has format {0}, and this program knows only those up to {STORE_FORMAT}: use a newer tidemark"
+    )]
+    NewerFormat(u32),
     /// Restore the object `cluster`.
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -169,7 +174,7 @@ pub enum ClusterError {
 impl Retryable for ClusterError {
     fn retry_may_help(&self) -> bool {
         match self {
-            Self::Shards { .. } | Self::Record(_) => false,
+            Self::Shards { .. } | Self::NewerFormat(_) | Self::Record(_) => false,
             Self::Store(error) => error.retry_may_help(),
         }
     }
@@ -180,7 +185,7 @@ impl Retryable for ClusterError {
 /// # Errors
 /// [`ClusterError::Shards`] if the store belongs to a cluster with another shard count.
 pub async fn join_cluster(store: &Store, shards: ShardCount) -> Result<(), ClusterError> {
-    let facts = ClusterFacts { shard_count: shards.get(), has_tables: true, restore: 0 };
+    let facts = ClusterFacts { shard_count: shards.get(), restore: 0, format: STORE_FORMAT };
     let path = ObjectPath::Cluster.to_string();
     match store.create(&path, record::encode(RecordKind::Cluster, &facts)).await? {
         CreateOutcome::Created => Ok(()),
@@ -224,12 +229,29 @@ pub async fn store_facts(store: &Store) -> Result<StoreFacts, ClusterError> {
 
 /// Returns the object `cluster` for a restored store. `unique` is a random number that no other restore uses.
 pub(crate) fn mark_restored(bytes: &[u8], unique: u64) -> Result<Bytes, ClusterError> {
-    let facts = ClusterFacts { restore: unique.max(1), ..decode_facts(bytes)? };
+    let facts = ClusterFacts { restore: unique.max(1), format: STORE_FORMAT, ..decode_facts(bytes)? };
     Ok(record::encode(RecordKind::Cluster, &facts))
 }
 
-fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, RecordError> {
-    record::decode(RecordKind::Cluster, bytes).map_err(|fault| fault.at(ObjectPath::Cluster))
+/// Gives a store the number of the current format. From then on, programs that know only older formats refuse it.
+///
+/// # Errors
+/// If the facts of the store's cluster cannot be read or written. Retries are idempotent.
+pub async fn raise_format(store: &Store) -> Result<(), ClusterError> {
+    let path = ObjectPath::Cluster.to_string();
+    let facts = decode_facts(&store.get(&path).await?)?;
+    if facts.format < STORE_FORMAT {
+        store
+            .put(&path, record::encode(RecordKind::Cluster, &ClusterFacts { format: STORE_FORMAT, ..facts }))
+            .await?;
+    }
+    Ok(())
+}
+
+fn decode_facts(bytes: &[u8]) -> Result<ClusterFacts, ClusterError> {
+    let facts: ClusterFacts =
+        record::decode(RecordKind::Cluster, bytes).map_err(|fault| fault.at(ObjectPath::Cluster))?;
+    if facts.format > STORE_FORMAT { Err(ClusterError::NewerFormat(facts.format)) } else { Ok(facts) }
 }
 
 fn check_facts(store: &Store, shards: ShardCount, bytes: &[u8]) -> Result<(), ClusterError> {

@@ -14,9 +14,9 @@ use super::{
     RetryingStore, StoreState, StoredObject, TransferError, Volume, archived, run_all, until_complete,
 };
 use crate::catalog::Catalog;
-use crate::jobs::retention::GARBAGE_AFTER;
-use crate::regions::erasures;
 use crate::convert::UndatedRules;
+use crate::erasures;
+use crate::retention::GARBAGE_AFTER;
 use crate::rules;
 use crate::settings;
 use crate::site_records::SiteRecord as _;
@@ -313,4 +313,50 @@ fn is_of_backup(path: &str) -> bool {
                 ]
                 .contains(&folder))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalog::CatalogSettings;
+    use crate::format::record::{self, RecordKind};
+    use crate::rules::{RulesMessage, StoreRules};
+    use crate::store::Store;
+    use crate::store::join::join;
+    use crate::transfer::relocation::move_store;
+    use object_store::memory::InMemory;
+    use std::sync::Arc;
+    use tidemark_model::data::sharding::ShardCount;
+
+    struct FixedClock(EventTime);
+
+    impl Clock for FixedClock {
+        fn now(&self) -> EventTime {
+            self.0
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn backups_and_moves_keep_the_time_of_rules_that_have_none() {
+        let objects = Arc::new(InMemory::new());
+        let stores = [Arc::clone(&objects), Arc::default(), Arc::default(), Arc::default()]
+            .map(|objects: Arc<InMemory>| Store::of(objects));
+        let [source, location, restored, moved] =
+            stores.clone().map(|store| RetryingStore::new(store, CatalogSettings::new(1)));
+        join(&stores[0], ShardCount::DEFAULT, None, 1).await.unwrap();
+        let mut undated = StoreRules::default().to_message(EventTime::EPOCH);
+        undated.recorded_at_ms = None;
+        stores[0].put("rules/node-a", record::encode(RecordKind::Rules, &undated)).await.unwrap();
+        let modified = stores[0].list(rules::FOLDER).await.unwrap()[0].modified;
+
+        let backups = Backups::at(location);
+        let time = backups.take(&source, &FixedClock(modified)).await.unwrap().time;
+        backups.restore(time, &restored).await.unwrap();
+        move_store(&RetryingStore::new(Store::of(objects), CatalogSettings::new(1)), &moved).await.unwrap();
+        for copy in &stores[2..] {
+            let copied: RulesMessage =
+                record::decode(RecordKind::Rules, &copy.get("rules/node-a").await.unwrap()).unwrap();
+            assert_eq!(copied, StoreRules::default().to_message(modified));
+        }
+    }
 }

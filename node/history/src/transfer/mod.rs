@@ -19,8 +19,8 @@ mod snapshot;
 pub use manifest::reencode_manifest;
 
 use crate::catalog::{Catalog, CatalogError, CatalogSettings};
-use crate::export::MARKER;
 use crate::convert::UndatedRules;
+use crate::export::MARKER;
 use crate::store::paths::ObjectPath;
 use crate::store::probe::{ClusterError, ProbeError, probe};
 use crate::store::retry::{RetryError, RetryPolicy, Retryable as _, retry};

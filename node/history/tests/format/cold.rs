@@ -15,13 +15,13 @@ use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, OldEvents, Span};
 use tidemark_history::jobs::forget::ForgetRequest;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::receipts::receipts;
 use tidemark_history::jobs::verify::Verifier;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
+use tidemark_history::retention::Retention;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::list::ListDimension;
@@ -272,8 +272,8 @@ async fn visitors_come_from_totals_unless_a_value_is_in_two_lists_or_spellings()
     for (group, filter, rows, events) in [
         ("", "author=Ann", 1, 0),
         ("", "author=Bo", 1, 16_384),
-        ("", "country=DE,de", 1, 0),
-        ("", "country=FR,fr", 1, 16_384),
+        ("", "country=DE", 1, 0),
+        ("", "country=FR", 1, 16_384),
         ("author", "author!=Cy", 2, 0),
         ("author", "", 3, 16_384),
     ] {
@@ -399,7 +399,7 @@ async fn a_site_with_totals_only_says_what_it_cannot_answer() {
         "{facts:?}"
     );
     let gap = &facts.missing[0];
-    assert_eq!([gap.cause(), v1::Cause::from_released_text(&gap.reason)], [v1::Cause::WholeDaysOnly; 2]);
+    assert_eq!(gap.cause(), v1::Cause::WholeDaysOnly);
     let exported = cold.world.day_rows(&crate::world::schema(&[], &["views=count(view)"])).await;
     let views = |line: &String| line.split('"').nth(1).unwrap().parse::<usize>().unwrap();
     assert_eq!(

@@ -314,12 +314,8 @@ fn rows_that_break_their_contract_are_refused() {
 
 #[test]
 fn rollups_that_went_through_a_segment_are_the_same_rollups() {
-    let rules = ShardRules {
-        schema: Arc::new(Schema::default()),
-        shards: shards(),
-        times: TimeRules::default(),
-        dimension_values: 10,
-    };
+    let rules =
+        ShardRules { schema: Arc::new(Schema::default()), shards: shards(), times: TimeRules::default() };
     let mut memory: Vec<Shard> = shards().shards().map(|id| Shard::new(id, rules.clone())).collect();
     let now = EventTime::from_unix_ms(i64::from(START_S) * 1000 + 900_000);
     for seq in 0..20 {

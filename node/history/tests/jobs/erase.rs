@@ -3,9 +3,9 @@
 
 use crate::world::{Format, World, after, bucket, day, days, events};
 use tidemark_history::catalog::DayForm;
-use tidemark_history::catalog::receipts::receipts;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::receipts::receipts;
 use tidemark_history::jobs::{self, JobError};
+use tidemark_history::retention::Retention;
 
 const SITE: &str = "gone.example";
 

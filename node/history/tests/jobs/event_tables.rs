@@ -7,15 +7,15 @@ use crate::world::{
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_history::catalog::receipts::receipts;
 use tidemark_history::export::stored_flushes;
 use tidemark_history::format::SegmentError;
 use tidemark_history::format::scan::{Footer, ReadPlan, Selection};
 use tidemark_history::format::table::{ArchivedBlocks, is_table, read_table};
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::receipts::receipts;
 use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::reader::archive::ArchiveReader;
+use tidemark_history::retention::Retention;
 use tidemark_model::data::block::DecodedBlock;
 use tidemark_model::data::event::visitor_hash;
 use tidemark_model::data::rows::{FramePart, SegmentRows};

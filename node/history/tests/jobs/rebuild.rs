@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
 use tidemark_history::jobs;
 use tidemark_history::jobs::rebuild::{RebuildError, Rebuilt};
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_history::store::paths::ObjectPath;
@@ -102,7 +102,7 @@ async fn numbers_of_duplicate_events_are_copied() {
     world.commit(&events(1, 300, day(), &[0, 7])).await;
     let receipts = async |world: &World| {
         let range = (bucket(day(), 0), after(day()));
-        tidemark_history::catalog::receipts::receipts(&world.store, &world.catalog, world.shards, None, range)
+        tidemark_history::jobs::receipts::receipts(&world.store, &world.catalog, world.shards, None, range)
             .await
             .unwrap()
     };

@@ -7,15 +7,15 @@ use crate::world::{TestEvent, World, after, bucket, day, days, events, new_schem
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
-use tidemark_history::catalog::receipts::{Receipts, receipts};
 use tidemark_history::catalog::replacement::{ReplacementRecord, replace};
 use tidemark_history::catalog::{DayForm, DayHistory, DayRecord};
 use tidemark_history::export::stored_flushes;
 use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::rebuild::RebuildError;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::jobs::receipts::{Receipts, receipts};
 use tidemark_history::jobs::{self, JobError, JobSettings};
+use tidemark_history::retention::Retention;
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;

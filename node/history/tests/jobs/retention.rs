@@ -11,7 +11,8 @@ use tidemark_history::day::DayStart;
 use tidemark_history::export::{mark, stored_flushes};
 use tidemark_history::jobs;
 use tidemark_history::jobs::garbage::GarbageError;
-use tidemark_history::jobs::retention::{Expiry, Retention, plan};
+use tidemark_history::jobs::retention::{Expiry, plan};
+use tidemark_history::retention::Retention;
 use tidemark_model::data::time::EventTime;
 
 const GRACE: Duration = Duration::from_secs(86_400);

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::CatalogSettings;
-use tidemark_history::jobs::transfer::backup::{BackupReport, Backups};
-use tidemark_history::jobs::transfer::relocation::move_store;
-use tidemark_history::jobs::transfer::{RetryingStore, TransferError};
 use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::probe::probe;
 use tidemark_history::store::s3_server::{Behaviour, S3Server};
 use tidemark_history::store::{Operation, Store};
+use tidemark_history::transfer::backup::{BackupReport, Backups};
+use tidemark_history::transfer::relocation::move_store;
+use tidemark_history::transfer::{RetryingStore, TransferError};
 use tidemark_model::data::time::Clock as _;
 use tokio::time::Instant;
 

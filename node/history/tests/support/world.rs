@@ -260,7 +260,6 @@ impl World {
             schema: Arc::clone(&self.schema),
             shards: self.shards,
             times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-            dimension_values: u32::MAX,
         }
     }
 

@@ -211,7 +211,7 @@ impl Inner {
         query.lacks_shards = shards.len() < self.rules.shards.get() as usize;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
         let scan_context = ScanContext {
-            share: self.rules.dimension_values / (2 * self.rules.shards.get()),
+            share: 10_000 / (2 * self.rules.shards.get()),
             shares_totals: request.shares_totals,
         };
         let lacks_blocks = self.resources.unreadable.has_any();

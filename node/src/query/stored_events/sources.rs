@@ -21,7 +21,10 @@ use tidemark_proto::v1::{self, Cause};
 /// Part of a bucket's events.
 pub(super) enum EventSource {
     /// Some blocks of the journal, in append order within a shard.
-    Journal { bucket: BucketStart, entries: Vec<Entry> },
+    Journal {
+        bucket: BucketStart,
+        entries: Vec<Entry>,
+    },
     Segment(CommittedSegment),
 }
 

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
+use tidemark_history::convert::with_stored_forms;
 use tidemark_history::rules::{
     Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, losses,
     losses_without_record, renew_after_stop,
@@ -114,7 +115,7 @@ impl RulesKeeper {
             Err(RulesError::Store(_)) => None,
             Ok(None) | Err(RulesError::Record(_)) => {
                 let stored =
-                    StoreRules::clone(&self.own).with_stored_forms(store, history, self.shards).await;
+                    with_stored_forms(StoreRules::clone(&self.own), store, history, self.shards).await;
                 Some(losses_without_record(stored, &self.own, history, now))
             }
         }

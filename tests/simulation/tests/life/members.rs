@@ -113,7 +113,6 @@ pub(crate) async fn node(
         replication: place.replication(),
         regions: place.regions(),
         schema: place.shared.schema(),
-        dimension_values: place.shared.dimension_values,
         keep_params: keep_params(place.shared.keeps_page),
         old_events: place.shared.old_events(),
         times: settings.times(),

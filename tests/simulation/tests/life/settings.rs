@@ -6,7 +6,7 @@ use crate::schedule::Shape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::format::cold::OldEvents;
-use tidemark_history::jobs::retention::Retention;
+use tidemark_history::retention::Retention;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::event::TimeRules;
@@ -111,8 +111,6 @@ impl NodeSettings {
 pub(crate) struct SharedSettings {
     /// True if `?page=` stays in URLs.
     pub(crate) keeps_page: bool,
-    /// It must change no answer.
-    pub(crate) dimension_values: u32,
     /// True if the schema has a further dimension and measure.
     pub(crate) has_wider_schema: bool,
     /// True if months have no hashes of visitors.
@@ -125,7 +123,6 @@ impl SharedSettings {
     pub(crate) fn draw(dice: &mut Dice) -> Self {
         Self {
             keeps_page: dice.one_in(2),
-            dimension_values: dice.pick(&[4, 4, 7, 10_000]),
             has_wider_schema: dice.one_in(2),
             is_anonymous: dice.one_in(4),
             zone: dice.pick(&ZONES),
@@ -135,11 +132,7 @@ impl SharedSettings {
     /// Returns these settings with some of them drawn again.
     pub(crate) fn changed(self, dice: &mut Dice) -> Self {
         let new = Self::draw(dice);
-        Self {
-            dimension_values: dice.pick(&[self, self, self, new]).dimension_values,
-            is_anonymous: dice.pick(&[self, self, self, new]).is_anonymous,
-            ..new
-        }
+        Self { is_anonymous: dice.pick(&[self, self, self, new]).is_anonymous, ..new }
     }
 
     pub(crate) fn schema(&self) -> Arc<Schema> {

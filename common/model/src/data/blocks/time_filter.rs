@@ -131,7 +131,7 @@ mod tests {
 
     fn rules() -> ShardRules {
         let shards = ShardCount::new(1).unwrap();
-        ShardRules { schema: Arc::default(), shards, times: TimeRules::default(), dimension_values: 100 }
+        ShardRules { schema: Arc::default(), shards, times: TimeRules::default() }
     }
 
     /// Returns a block from a producer that does not know `accept_late`. It has one more event, without a URL.

@@ -43,8 +43,6 @@ pub struct ShardRules {
     pub shards: ShardCount,
     /// Times that this node accepts from senders. A shard uses them only for the time for which it remembers blocks.
     pub times: TimeRules,
-    /// Limit on the values of a dimension in stored rows. A shard keeps all values.
-    pub dimension_values: u32,
 }
 
 /// Outcome of applying a block.

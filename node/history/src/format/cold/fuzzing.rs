@@ -10,8 +10,8 @@ use super::{
     TextIds,
 };
 use crate::day::DayStart;
+use crate::format::ShardSet;
 use crate::format::table::StoredTable;
-use crate::reader::ShardSet;
 use bytes::Bytes;
 use prost::Message as _;
 use std::sync::Arc;

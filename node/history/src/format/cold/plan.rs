@@ -94,7 +94,6 @@ impl NamedField {
     pub(super) fn joins_forms(&self) -> bool {
         !self.is_grouped && self.predicates.iter().any(Predicate::joins_forms)
     }
-
 }
 
 /// Request, resolved against the schema of a table.

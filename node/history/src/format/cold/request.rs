@@ -5,7 +5,7 @@
 
 use super::slice::after_buckets;
 use crate::day::DayStart;
-use crate::reader::ShardSet;
+use crate::format::ShardSet;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;

@@ -39,7 +39,10 @@ pub fn read_visible_blocks(segment: &v1::Segment, bytes: &Bytes) -> Result<Vec<v
     read_table(segment, bytes)?.into_visible_blocks().map_err(|error| error.unreadable(&segment.path))
 }
 
-pub(super) fn open_table(segment: &v1::Segment, bytes: &Bytes) -> Result<(ParquetMetaData, Bytes), SegmentError> {
+pub(super) fn open_table(
+    segment: &v1::Segment,
+    bytes: &Bytes,
+) -> Result<(ParquetMetaData, Bytes), SegmentError> {
     if !is_table(segment) {
         return Err(SegmentError::Unconverted { path: segment.path.clone() });
     }

@@ -6,16 +6,16 @@
 //! A search reads the most selective column first, and of the next columns only the rows that are left. All columns are read only for the
 //! events that are returned.
 
+use super::FlushId;
 use super::columns::{TableColumn, TableColumns, read_columns};
 use super::flat_events::{FlatEvents, parse_producer};
 use super::index::TableIndex;
-use super::FlushId;
 use super::read::open_table;
-use crate::format::{FormatError, SegmentError};
 use crate::format::parquet::chunk::Chunk;
 use crate::format::parquet::column::{read_integers, read_texts};
 use crate::format::parquet::file::chunk_of;
 use crate::format::parquet::page::Unpacker;
+use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
 use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
@@ -91,7 +91,8 @@ impl RawSearch<'_> {
         let (head, columns) = read_columns(metadata)?;
         let index = TableIndex::read(metadata, columns.clone(), segment, head.shards)?;
         let searched = |flush: FlushId| Some((flush.0, *self.flushes.get(&flush)?));
-        let origins: Vec<Option<SearchedFlush>> = index.origins.iter().map(|origin| searched(origin.flush)).collect();
+        let origins: Vec<Option<SearchedFlush>> =
+            index.origins.iter().map(|origin| searched(origin.flush)).collect();
         let mut places = NewestEvents::new(self.search.limit);
         for (at, group) in metadata.row_groups().iter().enumerate() {
             if self.allowance.is_stopped() {

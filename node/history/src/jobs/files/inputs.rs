@@ -186,7 +186,6 @@ impl InputLoader {
             schema: Arc::clone(schema),
             shards: self.segment_store.shards,
             times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-            dimension_values: u32::MAX,
         }
     }
 }

@@ -54,7 +54,11 @@ impl TableEvents {
 impl SiteEvents<'_> {
     /// Chooses all events of a day.
     pub(crate) fn all_sites(day: DayStart, names: ColumnNames) -> Self {
-        Self { site: None, buckets: BucketStart::containing(day.time())..BucketStart::containing(day.end()), names }
+        Self {
+            site: None,
+            buckets: BucketStart::containing(day.time())..BucketStart::containing(day.end()),
+            names,
+        }
     }
 
     pub(crate) fn read<'a>(
@@ -83,7 +87,8 @@ impl SiteEvents<'_> {
         };
         let mut receipts = Receipts::new();
         add_receipts(&mut receipts, &store.rows(&footer, &Selection { rows: false, ..selection }).await?);
-        let piece = |plan| TablePiece { path: table.path.clone(), plan, receipts: std::mem::take(&mut receipts) };
+        let piece =
+            |plan| TablePiece { path: table.path.clone(), plan, receipts: std::mem::take(&mut receipts) };
         Ok(plans.into_iter().map(piece).collect())
     }
 

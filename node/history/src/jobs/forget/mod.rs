@@ -89,7 +89,9 @@ pub fn forget<'a>(
         for day in days {
             match forget_on(context, day, request).await {
                 Ok(of_day) => report.add(of_day),
-                Err(error) if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) => {
+                Err(error)
+                    if error.is_damage() || matches!(error, JobError::Busy | JobError::Unconverted(_)) =>
+                {
                     _ = failed.get_or_insert(error)
                 }
                 Err(error) => return Err(error),
@@ -215,7 +217,9 @@ async fn rewrite_all(
     let buckets = containing_buckets(times);
     let mut rewritten = RewrittenDay::default();
     for segment in segments.iter().filter(|segment| has_any(segment, &buckets)) {
-        if let Some((table, events)) = rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await? {
+        if let Some((table, events)) =
+            rewrite_table(context, day.start(), segment, request, Arc::clone(times)).await?
+        {
             rewritten.tables.insert(segment.path.clone(), table);
             rewritten.events.push((segment.clone(), events));
         }

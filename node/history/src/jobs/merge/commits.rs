@@ -8,18 +8,16 @@ use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
 use crate::jobs::files::cold_output::Division;
+use crate::jobs::frozen::compacted_rows;
 use crate::jobs::rebuild::with_earlier_rebuilds;
 use crate::jobs::steps::cold_day::make_cold_day;
-use crate::jobs::steps::day::{
-    check_damage_except, check_files, collect_sites, open_queried, with_coverage,
-};
+use crate::jobs::steps::day::{check_damage_except, check_files, collect_sites, open_queried, with_coverage};
+use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
 use crate::jobs::steps::replace::{
     MAX_ATTEMPTS, ReplaceAttempt, check_new_segments, is_outdated, replace, replace_checked,
 };
 use crate::jobs::steps::tables::{Runs, with_tables};
 use crate::jobs::{JobContext, JobError, restore_coverage};
-use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
-use crate::jobs::frozen::compacted_rows;
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;

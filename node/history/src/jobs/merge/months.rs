@@ -80,7 +80,9 @@ fn due_days(history: &History, schedule: &Schedule) -> Option<(DayStart, DayStar
     let expired = DayStart::containing(schedule.now.minus(schedule.keep_raw)).previous()?;
     // The converter begins with the newest day, and the second half of a local day must not move before the first.
     let mut unconverted = history.all_days().filter(|day| !day.is_converted()).map(|day| day.start());
-    if unconverted.any(|day| day <= expired && !schedule.skipped.contains(&day) && history.damage_of(day).is_empty()) {
+    if unconverted
+        .any(|day| day <= expired && !schedule.skipped.contains(&day) && history.damage_of(day).is_empty())
+    {
         return None;
     }
     let is_ready = |day: &DayStart| {
@@ -150,8 +152,9 @@ fn named_cold_tables(history: &History, first: DayStart, through: DayStart) -> V
     let naming = around.start().minus(LOOK_AROUND)..=around.end().plus(LOOK_AHEAD);
     let mut tables: BTreeMap<&str, NamedCold<'_>> = BTreeMap::new();
     for day in history.all_days().filter(|day| naming.contains(&day.start().time())) {
-        let can_merge =
-            matches!(day.form(), DayForm::Cold { .. }) && day.is_converted() && history.damage_of(day.start()).is_empty();
+        let can_merge = matches!(day.form(), DayForm::Cold { .. })
+            && day.is_converted()
+            && history.damage_of(day.start()).is_empty();
         for segment in day.form().cold_tables() {
             let Some(kind) = ColdKind::of(segment).filter(|kind| around.contains(&kind.day().time())) else {
                 continue;

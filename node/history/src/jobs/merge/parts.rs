@@ -119,7 +119,7 @@ impl<'a> Merger<'a> {
         let parts = ColdFile::open_all(self.context.segments(), &parts).await?;
         let stored = count_by_site(&parts);
         for (site, events) in self.expected {
-            if stored.get(&site).copied().unwrap_or(0) != events            {
+            if stored.get(&site).copied().unwrap_or(0) != events {
                 return Err(JobError::Miscounted { day: self.merge.kind.day(), site });
             }
         }

@@ -35,8 +35,11 @@ type Commits<'a> = Vec<&'a Arc<CommitRecord>>;
 pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
     let days = || history.all_days().filter(|day| !schedule.skipped.contains(&day.start()));
     let is_whole = |day: DayStart| history.damage_of(day).is_empty();
-    let mut steps: Vec<Step> =
-        days().filter(|day| day.is_converted()).filter_map(|day| day_step(day, schedule)).filter(|step| is_whole(step.day)).collect();
+    let mut steps: Vec<Step> = days()
+        .filter(|day| day.is_converted())
+        .filter_map(|day| day_step(day, schedule))
+        .filter(|step| is_whole(step.day))
+        .collect();
     // A visitor would count twice if the events of a day went into its month one after the other.
     let mut expired = days().filter(|day| schedule.has_expired(day.start()));
     if expired.all(|day| due_commits(day, schedule).is_empty() || !is_whole(day.start())) {
@@ -57,7 +60,8 @@ fn days_due_since(history: &History, schedule: &Schedule) -> Option<EventTime> {
         !due_commits(day, &schedule).is_empty()
             || replaced_at(day) <= now && runs_step(day, &schedule).is_some()
     };
-    let days: Vec<_> = history.all_days().filter(|day| day.is_converted() && is_due(day, schedule.now)).collect();
+    let days: Vec<_> =
+        history.all_days().filter(|day| day.is_converted() && is_due(day, schedule.now)).collect();
     let mut before = days.first()?.start().time();
     let mut since = schedule.now;
     // A step stays due until it is taken, so a bisection finds the moment.

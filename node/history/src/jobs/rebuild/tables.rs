@@ -28,9 +28,7 @@ pub(super) async fn rebuilt_from_raw(
     let mut tables = Vec::new();
     for segment in record.raw_files() {
         let schema = Arc::clone(schema);
-        let copies = copy_table(context, &segment, move |flushes| {
-            Ok(vec![flushes.copy(&schema, |_| true)?])
-        });
+        let copies = copy_table(context, &segment, move |flushes| Ok(vec![flushes.copy(&schema, |_| true)?]));
         tables.extend(put_copies(context, &mut record, &segment, copies.await?).await?);
     }
     with_tables(context, record, tables).await

@@ -37,4 +37,3 @@ pub(super) async fn repair_expiring(
     }
     Ok(sound)
 }
-

@@ -90,7 +90,10 @@ pub(crate) async fn make_parts(
 }
 
 /// Reads the receipts of tables or rows.
-pub(crate) async fn read_receipts(context: &JobContext, inputs: &[SegmentInput]) -> Result<Receipts, JobError> {
+pub(crate) async fn read_receipts(
+    context: &JobContext,
+    inputs: &[SegmentInput],
+) -> Result<Receipts, JobError> {
     let store = context.segments();
     let footers: Vec<_> = inputs.iter().map(|input| input.footer.clone()).collect();
     let reads = stream::iter(footers).map(|footer| async move {

@@ -101,7 +101,10 @@ pub(crate) fn queried_segments(day: &DayHistory) -> Vec<v1::Segment> {
 }
 
 /// Opens the [queried segments](queried_segments), by schema.
-pub(crate) async fn open_queried(context: &JobContext, day: &DayHistory) -> Result<Vec<InputGroup>, JobError> {
+pub(crate) async fn open_queried(
+    context: &JobContext,
+    day: &DayHistory,
+) -> Result<Vec<InputGroup>, JobError> {
     Ok(by_schema(context.loader.open(&queried_segments(day)).await?))
 }
 

@@ -117,4 +117,3 @@ async fn drop_seen(
     }
     Ok(())
 }
-

@@ -62,8 +62,7 @@ impl Verifier {
         };
         let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
         let bucket = RawBucket { bucket, raw: vec![raw.clone()], coverage };
-        self.compare_bucket(&ArchiveReader::default(), bucket, stored)
-            .await
+        self.compare_bucket(&ArchiveReader::default(), bucket, stored).await
     }
 
     /// Loads the stored rows of one commit.
@@ -98,8 +97,7 @@ impl Verifier {
             *own = own.intersection(others);
             others.subtract(own);
         }
-        let check =
-            BucketCheck { bucket: bucket.bucket, stored, blocks, coverage, rules };
+        let check = BucketCheck { bucket: bucket.bucket, stored, blocks, coverage, rules };
         Ok(VerifyReport { buckets: 0, ..work::run_on_own_thread(move || check.verify()).await })
     }
 

@@ -36,8 +36,8 @@ use super::{JobError, JobSettings};
 use crate::catalog::commit::CommitRecord;
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{
-    Catalog, CatalogError, CoverageError, DamageScope, DayForm, DayHistory, History, HistoryFault, LAST_UNNUMBERED_FORMAT,
-    RefreshScope,
+    Catalog, CatalogError, CoverageError, DamageScope, DayForm, DayHistory, History, HistoryFault,
+    LAST_UNNUMBERED_FORMAT, RefreshScope,
 };
 use crate::store::Store;
 use futures::future::BoxFuture;

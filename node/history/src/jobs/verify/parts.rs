@@ -97,10 +97,7 @@ async fn read_parts(
             let add = move || {
                 for position in 0..section.heads().len() {
                     let slice = section.slice(position)?;
-                    content.events.entry(spelling.clone()).or_default().add_slice(
-                        &slice,
-                        &schema,
-                    );
+                    content.events.entry(spelling.clone()).or_default().add_slice(&slice, &schema);
                     add_day_facts(&mut content.facts, &spelling, slice.facts.values());
                 }
                 Ok::<_, SegmentError>(content)

@@ -10,7 +10,7 @@ const BUCKET_MS: i64 = 300_000;
 fn rows_are_grouped_by_site_when_the_next_bucket_begins() {
     let shards = ShardCount::new(1).unwrap();
     let times = TimeRules::default();
-    let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
+    let rules = ShardRules { schema: Arc::default(), shards, times };
     let mut shard = Shard::new(shards.shards().next().unwrap(), rules);
     for bucket in 0..3 {
         let time_ms = START_MS + bucket * BUCKET_MS;
@@ -41,7 +41,7 @@ fn rows_are_grouped_by_site_when_the_next_bucket_begins() {
 fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
     let shards = ShardCount::new(1).unwrap();
     let times = TimeRules::default();
-    let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
+    let rules = ShardRules { schema: Arc::default(), shards, times };
     let mut shard = Shard::new(shards.shards().next().unwrap(), rules);
     let event = |(site, name): (&'static str, String)| v1::Event {
         site: site.into(),
@@ -96,7 +96,7 @@ proptest::proptest! {
         let mut decoded = DecodedBlock::default();
         decoded.read(&block, shards).unwrap();
 
-        let rules = ShardRules { schema: Arc::default(), shards, times, dimension_values: 100 };
+        let rules = ShardRules { schema: Arc::default(), shards, times };
         let predicted = ApplyOutcome::predict(&decoded, &rules.schema);
         proptest::prop_assert_eq!(&crate::data::blocks::block::BlockHead::default().predict(&block, &rules), &predicted);
         let applied = Shard::new(shards.shards().next().unwrap(), rules).apply(&block).unwrap();

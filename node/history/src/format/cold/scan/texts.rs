@@ -8,13 +8,13 @@
 use super::SiteScan;
 use super::filters::TextFilter;
 use crate::format::SegmentError;
+use crate::format::ShardSet;
 use crate::format::cold::bitmap::Bitmap;
 use crate::format::cold::footer::SummaryPlace;
 use crate::format::cold::numbers::Numbers;
 use crate::format::cold::plan::PageNames;
 use crate::format::cold::section::{SharedList, Texts};
 use crate::format::cold::slice::URL;
-use crate::reader::ShardSet;
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
