@@ -1,6 +1,5 @@
 """Starts nodes and other servers on loopback, for all scripts that test or measure the program.
 
-Owns: processes with their logs, ports, and waiting. Does not own: settings and assertions.
 Needs only the standard library, because the scripts run in many virtual environments.
 """
 

@@ -1,7 +1,4 @@
 //! Options for connections to a cluster, shared by all commands that send requests.
-//!
-//! Owns: addresses, certificates and tokens of these connections.
-//! Does not own: handshakes (`tidemark_server`), rights of a token (`tidemark_server::access`).
 
 use crate::failure::UsageError;
 use crate::settings::values;

@@ -1,7 +1,6 @@
 //! Failures of a command.
 //!
-//! Owns: the distinction between errors in the caller's input (exit code 2) and all others (exit code 1).
-//! Does not own: the errors themselves.
+//! An error in the caller's input has the exit code 2. All other failures have the exit code 1.
 
 use std::fmt;
 

@@ -1,7 +1,6 @@
 //! The `tidemark` program: it runs nodes, coordinators and edges, and has the commands for users and operators.
 //!
-//! Owns: parsing the command line, starting the command, and the exit code: 0 for success, 1 for a failure, 2 for an error in the input.
-//! Does not own: the commands; each has a module of its own.
+//! The exit code is 0 for success, 1 for a failure, and 2 for an error in the input.
 
 mod command_line;
 mod commands;

@@ -1,7 +1,4 @@
 //! Output to the terminal.
-//!
-//! Owns: writing to standard output and standard error, and the size of the terminal.
-//! Does not own: the text.
 
 use console::Term;
 use std::borrow::Cow;

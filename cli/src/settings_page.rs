@@ -1,8 +1,6 @@
 //! Test of `docs/settings.md`, which lists all commands with their options.
 //!
-//! Owns: the form of the page, comparing it with the definition of the command line, and writing it:
-//! `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings_page`.
-//! Does not own: the texts (the commands have them).
+//! To write the page, run `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings_page`.
 
 use crate::command_line::{self, SERVER_COMMANDS, VALUE_SYNTAX};
 use clap::{Arg, Command};

@@ -1,7 +1,4 @@
 //! Settings and dependencies of a producer.
-//!
-//! Owns: the settings with their limits and defaults, and the dependencies that a simulation replaces.
-//! Does not own: flags and files that settings come from.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Errors by operation, with their remedies.
-//!
-//! Owns: the errors of connecting, queries, sending and the spool.
-//! Does not own: errors of single blocks (`ticket::DeliveryError`).
 
 use crate::producer::ticket::DeliveryError;
 use std::path::PathBuf;

@@ -1,8 +1,7 @@
 //! Rust client of Tidemark: sends events, runs queries and subscribes to answers.
 //!
-//! Owns: a producer that packs events into blocks, delivers them to the owners of their shards, spools undelivered ones to disk,
-//! and reports the outcome of every event; queries and subscriptions.
-//! Does not own: the source of events, and the meaning of answers.
+//! A producer packs events into blocks, delivers the blocks to the owners of their shards, spools undelivered blocks to disk, and reports the outcome of every
+//! event.
 //!
 //! ```text
 //! batch.rs ──> producer ───── blocks ──> delivery_task.rs ──> block_stream.rs (one per node) ──> nodes

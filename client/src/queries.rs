@@ -1,7 +1,4 @@
 //! Queries to a coordinator.
-//!
-//! Owns: connecting to a coordinator, also for subscriptions.
-//! Does not own: the meaning of answers.
 
 use crate::error::{ClientError, root_cause};
 use std::time::Duration;

@@ -1,7 +1,4 @@
 //! Subscriptions to queries at a coordinator.
-//!
-//! Owns: the stream, resuming it at the next coordinator after a failure, and the current answers.
-//! Does not own: applying a change (`tidemark_model::query::change`), and the meaning of answers.
 
 use crate::error::{ClientError, root_cause};
 use crate::queries;

@@ -1,7 +1,4 @@
 //! Settings of a coordinator.
-//!
-//! Owns: the fields, their defaults and their validation, and the flags that set exactly one of them.
-//! Does not own: flags that other commands share (`cli`); clock, view and metrics ([`CoordinatorParts`](crate::CoordinatorParts)).
 
 use crate::api::extension::Extension;
 use crate::api::extension::{FixedKind, FixedSetting};

@@ -1,10 +1,5 @@
 //! Coordinator: the stateless frontend of a Tidemark cluster. It answers queries and forwards events.
 //!
-//! Owns: fan-out to the nodes, failover between the owners of a shard, merging partials, and
-//! the JSON and gRPC interfaces for users.
-//! Does not own: measures and how they merge (`tidemark_model`), events and shards (`tidemark_node`), membership (views are an
-//! argument), connections (`tidemark_server`), time and randomness (arguments).
-//!
 //! ```text
 //! config --> api --+--> check --> live --> screen --+--> query --+--> cluster --> nodes
 //!                  +--> health ---------------------'            |

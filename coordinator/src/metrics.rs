@@ -1,7 +1,4 @@
 //! Metrics of a coordinator.
-//!
-//! Owns: the metrics and the values of their labels.
-//! Does not own: the registry, which is an argument.
 
 use std::time::Duration;
 use tidemark_proto::v1::Reason;

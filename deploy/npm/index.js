@@ -1,6 +1,6 @@
 // The tracker as a module: turns options into the attributes of its script element.
 //
-// Does not own: counting (tracker.js). Importing this file has no effect, so that servers can render pages that use it.
+// Importing this file has no effect, so that servers can render pages that use it.
 
 import { run } from "./tracker.js";
 

@@ -1,7 +1,6 @@
 // A shop whose pages include other products' trackers, as their documentation says.
 //
-// Owns: the pages, the scripts from their packages, and the old systems, which only record requests.
-// Does not own: the node, the edge and queries (world.mjs), assertions (products.test.mjs).
+// The scripts come from the products' packages. The old systems only record requests.
 
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";

@@ -1,7 +1,4 @@
 // A node, an edge and pages with the tracker, for browser tests.
-//
-// Owns: starting and stopping them on free ports, and querying the node.
-// Does not own: browsers and assertions (*.test.mjs), pages with other trackers (products.mjs).
 
 import { spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,7 +1,4 @@
 //! Configuration of an edge.
-//!
-//! Owns: the fields, their defaults, the flags that set exactly one of them, and checks across settings.
-//! Does not own: flags that are combined into a field (`cli`), the rules of sites (`sites`).
 
 use crate::api::address;
 use crate::event::place::PlaceDetail;

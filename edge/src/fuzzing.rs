@@ -1,7 +1,4 @@
 //! Entry points for `tests/fuzz/`: posts of browsers and servers without a port.
-//!
-//! Owns: building events from a body and from a pixel's query, as requests do.
-//! Does not own: parsing (`post`), building (`event`), access (`http`).
 
 use crate::event::place::{PlaceDetail, Places};
 use crate::event::visitor::{VisitorMode, Visitors};

@@ -1,9 +1,6 @@
 //! The edge: accepts events from browsers and servers, and delivers them to nodes.
 //!
-//! Owns: an HTTP port with a collector, a pixel and the tracker; checks of senders; and turning posts into events. Senders get a
-//! confirmation only after their events are on disk, or acknowledged by nodes.
-//! Does not own: blocks, their spool and their delivery (`tidemark-client`), the rules of counting (`tidemark-model`), flags and files
-//! (`cli`).
+//! A sender gets a confirmation only after its events are on disk, or acknowledged by nodes.
 //!
 //! ```text
 //! browsers, servers ──> http.rs: site, origin, rate     sites.rs, address.rs

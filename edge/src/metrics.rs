@@ -1,7 +1,4 @@
 //! Metrics of the edge.
-//!
-//! Owns: the metrics.
-//! Does not own: the registry.
 
 use crate::api::refusal::RefusalReason;
 use tidemark_client::{CopyTotals, Totals};

@@ -1,7 +1,4 @@
 //! Sites whose events are accepted.
-//!
-//! Owns: the known sites, and the origins whose pages may send their events.
-//! Does not own: rate limits, replies to refused requests (`http`).
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,4 @@
 //! Settings of a node.
-//!
-//! Owns: the fields, their defaults, and the flags that set exactly one of them.
-//! Does not own: flags that other commands share, or that are combined into a field (`cli`).
 
 use crate::ingest::quotas::SiteQuotas;
 use std::collections::BTreeMap;

@@ -1,10 +1,5 @@
 //! One node of a cluster: accepts events, stores its shards, and answers its part of queries.
 //!
-//! Owns: shard actors and their supervision, backpressure, replication, anti-entropy, flushing, the exchange with other regions, and the
-//! gRPC services of a node.
-//! Does not own: the data model (`tidemark-model`), failure detection (`tidemark-membership`), answers that combine several nodes
-//! (`tidemark-coordinator`).
-//!
 //! ```text
 //! api --> ingest --> replication --> shard x N --> journal --> flush --> store <-- upkeep
 //!  |                  ^       ^          ^                                 |

@@ -1,7 +1,4 @@
 //! Causes of gaps and errors, by which programs decide.
-//!
-//! Owns: their names, and their place in a gRPC status.
-//! Does not own: today's texts.
 
 use crate::v1::Cause;
 use serde::{Serialize, Serializer};

@@ -1,7 +1,4 @@
 //! Messages of which servers keep a part encoded.
-//!
-//! Owns: the batch of rows whose events stay encoded, and the update that is encoded once for all subscribers.
-//! Does not own: decoding these events (`tidemark_model::data::event_ref`).
 
 use crate::v1;
 use crate::v1::update::Kind;

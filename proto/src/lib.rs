@@ -1,8 +1,5 @@
 //! Wire format of Tidemark: messages and services of the package `tidemark.v1`.
 //!
-//! Owns: the `.proto` files, the code generated from them, and the names of enum values in JSON, metrics and on the command line.
-//! Does not own: the meaning of messages and their validation (`tidemark-model`).
-//!
 //! Without the feature `grpc`, the crate contains only messages, and depends on no runtime or sockets.
 #![forbid(unsafe_code)]
 

@@ -1,7 +1,6 @@
 //! Checks that `docs/api.md` matches the `.proto` files.
 //!
-//! Owns: the comparison, and writing the page: `TIDEMARK_WRITE=1 cargo test -p tidemark-proto --test api`.
-//! Does not own: the layout of the page (`api/page.rs`).
+//! To write the page, run `TIDEMARK_WRITE=1 cargo test -p tidemark-proto --test api`.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a panic fails the test")]
 
 #[path = "api/comments.rs"]

@@ -1,7 +1,4 @@
 //! Prerequisites of browser tests.
-//!
-//! Owns: finding Node.js, npm and Chromium, and installing the npm packages of the tests.
-//! Does not own: the tests, which are written in JavaScript.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

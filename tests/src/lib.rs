@@ -1,7 +1,4 @@
 //! Test clusters, in one process or as real processes.
-//!
-//! Owns: starting and stopping clusters on ports that the system picks, and HTTP clients for them.
-//! Does not own: the assertions (`tests/tests`).
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "a failed assertion is a failed test")]
 

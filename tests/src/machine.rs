@@ -1,8 +1,7 @@
 //! Machine on which benchmarks run.
 //!
-//! Owns: properties that make the results of two runs comparable: the processor, the mitigations that slow down system calls, and the share
-//! of CPU time that other virtual machines took. Available on Linux only.
-//! Does not own: the measurements.
+//! Two runs are comparable if they agree in the processor, the mitigations that slow down system calls, and the share of CPU time that other virtual machines
+//! took. These properties are available only on Linux.
 
 use serde_json::{Value, json};
 use std::fs::read_to_string;

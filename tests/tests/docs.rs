@@ -1,8 +1,6 @@
 //! Checks the documentation: links, commands, flags, language, and the blocks of commands in the README and two first pages, which are run.
 //!
-//! Owns: the list of checked documents, and the report. Skipped blocks are printed with their reason.
-//! Does not own: parsing Markdown (`docs/markdown.rs`), links (`docs/links.rs`), flags (`docs/flags.rs`), language (`docs/words.rs`),
-//! running blocks (`docs/session.rs`).
+//! The report lists each skipped block with its reason.
 //!
 //! A block of commands (`sh` or `console`) is run unchanged, unless a comment before it gives a reason not to: `<!-- not run: a reason
 //! -->`. The commands of `<!-- before: commands -->` are run before the block, if it depends on something that the text does not contain.

@@ -1,6 +1,4 @@
 //! Layout of the help: the groups of commands, and the options that `-h` shows.
-//!
-//! Does not own: the texts (commands and their options have them).
 
 use clap::{Arg, Command};
 use std::ffi::OsString;

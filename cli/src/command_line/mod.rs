@@ -1,7 +1,4 @@
 //! Command line: the commands, and the merging of flags, environment variables and configuration file.
-//!
-//! Owns: the commands, the environment variables of settings, and reading the `--config` file.
-//! Does not own: the settings themselves (`settings`), what commands do.
 
 mod help;
 

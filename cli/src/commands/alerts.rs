@@ -1,7 +1,4 @@
 //! `tidemark alerts --test`: makes a coordinator send the summary of an alert now.
-//!
-//! Owns: the request, and the report on each receiver.
-//! Does not own: alerts (`tidemark_alerts`), their settings (`settings::alerts`).
 
 use crate::commands::compare::api::client_for;
 use crate::connection::{ConnectionOptions, CoordinatorOption, is_local};

@@ -1,8 +1,5 @@
 //! `tidemark certs`: creates a CA and certificates for members.
 //!
-//! Owns: creating a CA if there is none, and signing certificates with it.
-//! Does not own: using certificates (`tidemark_server::net::tls`).
-//!
 //! An existing CA works as well: a member needs a certificate for the name `tidemark-member`, valid for servers and clients.
 
 use crate::output;

@@ -1,7 +1,4 @@
 //! `tidemark consume`: posts the messages of a Kafka topic to a coordinator.
-//!
-//! Owns: the flags and the report.
-//! Does not own: reading the topic, and the identity of messages (`tidemark_destinations::consume`).
 
 use crate::commands::logs::state;
 use crate::commands::serve::ProcessContext;

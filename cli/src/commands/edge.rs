@@ -1,7 +1,4 @@
-//! `tidemark edge`.
-//!
-//! Owns: creating the parts of an edge, and errors that name the flag to change.
-//! Does not own: the edge (`tidemark_edge`), its settings, signals.
+//! `tidemark edge`: creates the parts of an edge and runs it.
 
 use crate::commands::serve::{ProcessContext, SecurityContext};
 use crate::process::listen::listen;

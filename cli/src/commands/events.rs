@@ -1,7 +1,4 @@
 //! `tidemark events`: prints single events, the newest first, or follows them.
-//!
-//! Owns: the flags, further pages, and the forms of the output.
-//! Does not own: searching (the coordinator), the fields in JSON and CSV (`tidemark_coordinator`).
 
 mod refused;
 

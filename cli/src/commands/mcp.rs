@@ -1,7 +1,4 @@
-//! `tidemark mcp`.
-//!
-//! Owns: the flags, the choice of the transport, and the rules for its port and tokens.
-//! Does not own: the tools and transports (`tidemark_mcp`).
+//! `tidemark mcp`: serves the tools of `tidemark_mcp` on the chosen transport.
 
 use crate::commands::serve::ProcessContext;
 use crate::connection::{ConnectionOptions, CoordinatorOption, is_local};

@@ -1,7 +1,4 @@
 //! `tidemark members`, `tidemark placement` and `tidemark drain`: a node's view of its cluster.
-//!
-//! Owns: the requests to the node, and tables of its replies.
-//! Does not own: membership and placement (`tidemark_membership`, `tidemark_model`).
 
 use crate::connection::{DEFAULT_NODE, NodeOptions};
 use crate::output;

@@ -1,8 +1,5 @@
 //! `tidemark make-secrets`: creates all secrets of a cluster at once.
 //!
-//! Owns: the layout of the folder, and the gossip key.
-//! Does not own: certificates (`certs`), tokens (`token`).
-//!
 //! Existing files are kept, so a second run changes nothing and completes an interrupted one.
 
 use crate::commands::certs::{self, CertsOptions};

@@ -1,7 +1,4 @@
 //! `tidemark node` and `tidemark coordinator`.
-//!
-//! Owns: creating the parts of a process, and errors that name the flag to change.
-//! Does not own: nodes and coordinators, settings, signals.
 
 use super::one_server::BuiltInEdge;
 use crate::failure::UsageError;

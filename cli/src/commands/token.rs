@@ -1,7 +1,4 @@
 //! `tidemark token`: creates, lists and revokes tokens.
-//!
-//! Owns: the commands and their output.
-//! Does not own: the file of tokens (`tidemark_server::access`).
 
 mod most_read;
 

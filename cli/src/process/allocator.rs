@@ -1,6 +1,4 @@
 //! Memory allocator of the program, and its settings.
-//!
-//! Does not own: the memory budget (`tidemark_node`).
 
 use std::alloc::{GlobalAlloc, Layout};
 use tikv_jemallocator::Jemalloc;

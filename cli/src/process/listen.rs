@@ -1,7 +1,4 @@
 //! Ports of server commands.
-//!
-//! Owns: opening them, and errors that name the flag to change.
-//! Does not own: default addresses (`settings`), connections (`tidemark_server::net::listener`).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use tokio::net::{TcpListener, UdpSocket};

@@ -1,7 +1,6 @@
 //! Log of a server command, on standard error.
 //!
-//! Owns: the log's format. In JSON each line is an object, also that of a failure or panic.
-//! Does not own: the messages, the filter (a setting).
+//! In the JSON format each line is an object, even the line of a failure or a panic.
 
 use crate::commands::manual;
 use crate::settings::LogFormat;

@@ -1,7 +1,4 @@
 //! Shutdown of server commands.
-//!
-//! Owns: handling SIGTERM and Ctrl-C, and waiting for all parts to stop.
-//! Does not own: stopping the parts (each watches the token).
 
 use anyhow::Context as _;
 use std::future::Future;

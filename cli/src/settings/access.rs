@@ -1,7 +1,6 @@
 //! Settings for encryption and tokens.
 //!
-//! Owns: the flags, their help, and the rule that ports beyond loopback need both.
-//! Does not own: certificates (`tidemark_server::net::tls`), tokens (`tidemark_server::access`).
+//! A port beyond loopback needs both encryption and tokens.
 
 use crate::failure::UsageError;
 use std::net::SocketAddr;

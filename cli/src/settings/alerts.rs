@@ -1,7 +1,4 @@
 //! Alerts and summaries of a coordinator.
-//!
-//! Owns: the fields of the table `[alerts.NAME]`, and reading secrets from files.
-//! Does not own: the effects of alerts (`tidemark_coordinator`).
 
 use super::values;
 use crate::failure::UsageError;

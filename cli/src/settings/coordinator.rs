@@ -1,7 +1,4 @@
 //! Settings of `tidemark coordinator`.
-//!
-//! Owns: the tables that the command consists of, and combining them into a `CoordinatorConfig`.
-//! Does not own: settings of exactly one field (`tidemark_coordinator::config`).
 
 use super::access::AccessSettings;
 use super::alerts::AlertSettings;

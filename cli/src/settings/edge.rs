@@ -1,7 +1,4 @@
 //! Settings of `tidemark edge`.
-//!
-//! Owns: the flags that are combined into fields of an `EdgeConfig`, or that name its parts.
-//! Does not own: settings of exactly one field (`tidemark_edge::EdgeConfig`).
 
 use super::access::AccessSettings;
 use super::sources::SourceSettings;

@@ -1,8 +1,6 @@
 //! Test of the example files in `deploy/`, which have all settings of a server with their help.
 //!
-//! Owns: the form of the files, comparing them with the tables of settings, and writing them:
-//! `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings`.
-//! Does not own: help, defaults and examples (the rows of the tables).
+//! To write the files, run `TIDEMARK_WRITE=1 cargo test -p tidemark --lib settings`.
 
 use super::coordinator::CoordinatorSettings;
 use super::edge::EdgeSettings;

@@ -1,7 +1,6 @@
 //! Settings from a TOML file.
 //!
-//! Owns: keys and values of the file. The parsers of the flags check them, and they become new defaults of the command's arguments.
-//! Does not own: reading the file, flags and environment variables (`command_line`).
+//! The parsers of the flags check the values, which then become the defaults of the command's arguments.
 //!
 //! As defaults, values of the file have the right priority: flags and environment variables override them.
 

@@ -1,7 +1,4 @@
 //! Settings of membership.
-//!
-//! Owns: the flags, their defaults and their help, and the addresses that follow from them.
-//! Does not own: gossip itself (`tidemark_membership`).
 
 use super::{ClusterSettings, values};
 use crate::failure::UsageError;

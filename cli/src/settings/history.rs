@@ -1,7 +1,4 @@
 //! Settings of storage that a node shares with the commands on history: its folder, the store, and retention.
-//!
-//! Owns: the flags and their help.
-//! Does not own: their effects (`tidemark_journal`, `tidemark_history`).
 
 use super::values;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,8 @@
 //! Settings of the server commands.
 //!
-//! Owns: the settings that several commands share or that are combined into a field, and the rule that each setting is a flag, a key of
-//! the `--config` file and an environment variable with the same words. A flag overrides the environment, which overrides the file, which
-//! overrides the default.
-//! Does not own: settings of exactly one field, which are rows of `NodeConfig`, `CoordinatorConfig` and `EdgeConfig`; the form of a table
-//! (`tidemark_server::settings`).
+//! Each setting is a flag, a key of the `--config` file and an environment variable, all with the same words. A flag overrides the environment, which overrides
+//! the file, which overrides the default. A setting of exactly one field is a row of `NodeConfig`, `CoordinatorConfig` or `EdgeConfig`; this module has the
+//! shared and the combined settings.
 //!
 //! Lists follow the same rule: values separated by commas, or the flag repeated; in the file, an array. A list replaces the default list.
 

@@ -1,7 +1,4 @@
 //! Settings of `tidemark node`.
-//!
-//! Owns: the flags that are combined into fields of a `NodeConfig`, and the configuration of a coordinator in the same process.
-//! Does not own: settings of exactly one field (`tidemark_node::config`).
 
 use super::access::AccessSettings;
 use super::alerts::AlertSettings;

@@ -1,7 +1,4 @@
 //! Settings for the sign-in of people.
-//!
-//! Owns: the flags, the table `[groups.NAME]`, the rules between them, and the choice of the key for cookies.
-//! Does not own: sessions (`tidemark_signin`).
 
 use super::access::AccessSettings;
 use super::gossip::GossipSettings;

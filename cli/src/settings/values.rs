@@ -1,7 +1,4 @@
 //! Parsers for values of settings.
-//!
-//! Owns: the spelling of sites, servers, members and lists of measures, and errors that show valid values.
-//! Does not own: durations, sizes and addresses (`tidemark_server::settings`), names and measures themselves (`tidemark_model`).
 
 use std::borrow::Cow;
 use std::num::NonZeroU32;

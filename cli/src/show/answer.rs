@@ -1,7 +1,4 @@
 //! Tables of answers.
-//!
-//! Owns: the columns of the table, the format of each kind of value, and comparisons with an earlier range or the usual.
-//! Does not own: the meaning of the numbers, the facts under the table (`facts`).
 
 use super::grid::clean;
 use super::grid::{Align, Grid};

@@ -1,7 +1,4 @@
 //! Facts of an answer as text.
-//!
-//! Owns: a line about completeness, freshness and exactness of an answer.
-//! Does not own: the facts themselves (the coordinator).
 
 use super::grid::clean;
 use super::number::{age, percentage};

@@ -1,7 +1,4 @@
 //! Tables with text on the left and numbers on the right.
-//!
-//! Owns: the look of all tables, and their fit to the terminal.
-//! Does not own: their content.
 
 use comfy_table::{CellAlignment, ContentLineStyle, LineStyle, Table, TableStyle};
 use console::{measure_text_width, truncate_str};

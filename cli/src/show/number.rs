@@ -1,6 +1,4 @@
 //! Numbers for people.
-//!
-//! Owns: units of measures, changes in percent, and ages.
 
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::schema::Measure;

@@ -1,7 +1,4 @@
 //! Identity and outcome of a single block.
-//!
-//! Owns: the types that all parts of a producer share.
-//! Does not own: deciding an outcome (`scheduler`).
 
 use crate::producer::ticket::DeliveryError;
 use std::time::Duration;

@@ -1,7 +1,4 @@
 //! gRPC stream of blocks and acknowledgements to one node.
-//!
-//! Owns: the stream, and the task that reads its acknowledgements.
-//! Does not own: the choice of blocks, and acknowledgement timeouts (`scheduler`).
 
 use crate::error::root_cause;
 use crate::producer::seal::BLOCK_OVERHEAD_BYTES;

@@ -1,8 +1,5 @@
 //! Copies of acknowledged blocks for the other regions.
 //!
-//! Owns: one delivery task with a spool for each region, and the limit beyond which copies are dropped.
-//! Does not own: the choice of the regions (`region_routes`), delivering (`delivery_task`).
-//!
 //! Copies never make a caller wait. A dropped copy is no loss: regions also pull from each other what they lack.
 
 use crate::config::{ProducerConfig, SpoolConfig};

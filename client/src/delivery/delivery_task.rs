@@ -1,8 +1,5 @@
 //! Task that delivers a producer's blocks.
 //!
-//! Owns: the streams, the spool, and carrying out the scheduler's actions.
-//! Does not own: decisions (`scheduler`), reporting outcomes (`delivery_tracker`).
-//!
 //! The producer's limit on blocks in memory also bounds all queues of this task.
 
 use crate::config::ProducerConfig;

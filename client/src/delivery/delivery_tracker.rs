@@ -1,7 +1,4 @@
 //! Tracker of batches: combines the outcomes of their blocks, and reports them to tickets and to the producer.
-//!
-//! Owns: the batches with open blocks, and the load that bounds the accepted blocks.
-//! Does not own: deciding the outcome of a block (`scheduler`).
 
 use crate::delivery::block::{BlockKey, BlockOutcome};
 use crate::producer::ticket::{BatchOutcome, DeliveryError, TicketSender, Undelivered};

@@ -1,7 +1,4 @@
 //! Watcher of the cluster's placement.
-//!
-//! Owns: fetching the placement, following its changes, and switching to another node if one does not answer.
-//! Does not own: deriving routes from a placement (`routes`).
 
 use crate::error::{ClientError, root_cause};
 use crate::placement::region_routes::RegionRoutes;

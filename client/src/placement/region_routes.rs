@@ -1,8 +1,5 @@
 //! Routes to the clusters of all regions.
 //!
-//! Owns: the regions that may get a block, in the order in which they are tried.
-//! Does not own: the order of nodes within a region (`routes`).
-//!
 //! Invariant: with several regions, a block goes only to a region whose placement is known. Otherwise it could have events that must not go
 //! there.
 

@@ -1,7 +1,4 @@
 //! Order of nodes for the blocks of each shard.
-//!
-//! Owns: deriving the order from a placement.
-//! Does not own: fetching the placement (`placement_watcher`), the availability of nodes (`scheduler`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Batching of single events.
-//!
-//! Owns: the events that wait for others, and the time until they are sent.
-//! Does not own: the blocks of a batch (`producer`).
 
 use crate::error::{ClientError, SendError};
 use crate::producer::Producer;

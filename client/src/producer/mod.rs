@@ -1,8 +1,5 @@
 //! Producer, which sends events as blocks.
 //!
-//! Owns: the limit on blocks in memory, and the totals of all outcomes.
-//! Does not own: sequence numbers (`sequence_numbers`), scheduling (`scheduler`), streams (`delivery_task`).
-//!
 //! Invariants:
 //! * A block keeps its identity in every retry, so it counts once.
 //! * A shard's sequence number is used once, also by a later producer with the same spool, or with a copy of it.

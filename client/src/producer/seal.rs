@@ -1,8 +1,5 @@
 //! Conversion of a producer's events into blocks.
 //!
-//! Owns: the blocks of a batch before they are accepted.
-//! Does not own: splitting (`tidemark_model::data::split`), sequence numbers (`sequence_numbers`).
-//!
 //! Invariant: no event is refused, or loses a name, because of another event of its batch.
 
 use crate::error::SendError;

@@ -1,8 +1,5 @@
 //! Sequence numbers of blocks.
 //!
-//! Owns: the next number of each shard.
-//! Does not own: the first number of a run (`spool`), the blocks.
-//!
 //! Invariants:
 //! * A shard's number is used once.
 //! * The blocks of a shard have consecutive numbers, independently of other shards. Their coverage is a single range, and stays

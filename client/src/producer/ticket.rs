@@ -1,7 +1,4 @@
 //! Outcome of one batch.
-//!
-//! Owns: the future that returns it, and the types that describe it.
-//! Does not own: determining it (`delivery_task`, `delivery_tracker`).
 
 use std::collections::BTreeMap;
 use std::future::Future;

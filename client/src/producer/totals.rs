@@ -1,7 +1,4 @@
 //! Totals of a producer.
-//!
-//! Owns: the numbers.
-//! Does not own: updating them (`producer`).
 
 use std::collections::BTreeMap;
 use tidemark_proto::v1::Reason;

@@ -1,7 +1,6 @@
 //! Storage for undelivered blocks on disk.
 //!
-//! Owns: a folder with a journal of blocks and the file of sequence numbers.
-//! Does not own: choosing the blocks to write and to send again (`scheduler`).
+//! The spool is a folder with a journal of blocks and the file of sequence numbers.
 //!
 //! A folder cannot tell if it was copied or restored, so the numbers after its last one may be in use elsewhere. Each start therefore continues
 //! at a random number. Spooled blocks keep theirs, and count once however many copies send them.

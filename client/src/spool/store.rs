@@ -1,8 +1,5 @@
 //! Writes and removals of spooled blocks, with few system calls.
 //!
-//! Owns: the moments at which the journal syncs, and at which it deletes its file.
-//! Does not own: the folder and its recovery (`spool`).
-//!
 //! Invariant: only the removal of a delivered block is ever delayed. After a crash the blocks of its file are sent again, and count once.
 
 use super::bucket;

@@ -1,8 +1,6 @@
 //! Mock cluster with configurable behavior.
 //!
-//! Owns: nodes that count blocks by identity, the behavior of each node, and the placement; over TCP or within the process, where
-//! time can be paused.
-//! Does not own: the behavior of real nodes.
+//! The nodes count blocks by identity. They run over TCP, or within the process so that a test can pause time.
 #![allow(clippy::unwrap_used, dead_code, missing_docs, unreachable_pub)]
 
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Settings of a journal.
-//!
-//! Owns: the settings, their defaults, and the text form of a sync policy.
-//! Does not own: flags and files that settings come from.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,7 +1,6 @@
 //! Errors by operation, with their remedies.
 //!
-//! Owns: the errors of opening, appending and reading.
-//! Does not own: damage that does not prevent opening, which `Recovered` reports.
+//! Damage that does not prevent opening is not an error. `Recovered` reports it.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,4 @@
 //! Entry points for `tests/fuzz/`: encoding and reading a journal file in memory.
-//!
-//! Owns: making files and records with any content and valid checksums, and reading a file like an opening journal.
-//! Does not own: the formats (`record`), finding records (`scan`).
 
 use crate::record::{self, FILE_HEADER_BYTES, FRAME_BYTES, FileHeader, MARKER};
 use crate::recovery::read_buckets;

@@ -1,7 +1,4 @@
 //! State that a journal's handles share with its writer.
-//!
-//! Owns: access to the index, and deleting files.
-//! Does not own: the lifetime of the writer (`journal`), writing (`writer`).
 
 use crate::config::JournalConfig;
 use crate::disk::disk_budget::DiskBudget;

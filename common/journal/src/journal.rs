@@ -1,7 +1,4 @@
 //! Handle of an open journal.
-//!
-//! Owns: admission of blocks, and the lifetime of the writer.
-//! Does not own: writing (`writer`), reading files at the start (`recovery`).
 
 mod reader;
 

@@ -1,7 +1,6 @@
 //! Write-ahead log of a node: the acknowledged blocks that no committed segment covers yet.
 //!
-//! Owns: the files of one folder, an index of their blocks by shard and bucket, and deleting files.
-//! Does not own: the content of blocks, commits (the caller reports them with [`Journal::trim`]), a limit on bytes in flight.
+//! The caller reports commits with `Journal::trim`, and limits the bytes in flight.
 //!
 //! Invariants:
 //! * With [`SyncPolicy::Always`], a block that was reported as kept is on disk. It survives a crash of the process and a loss of power.

@@ -1,8 +1,5 @@
 //! Format of a file's header and of a record.
 //!
-//! Owns: both formats, their versions and checksums.
-//! Does not own: finding records in a file (`scan`), writing them (`writer`).
-//!
 //! ```text
 //! file    "TIDEMJNL" | version | number | shards | salt | 0 | CRC32C of all before           32 bytes
 //! record  marker | salt | CRC32C of the salt and all that follows | length of what follows | 16 bytes

@@ -1,7 +1,4 @@
 //! Configuration that all members of a cluster share.
-//!
-//! Owns: its values, their fingerprint and encoding, and the comparison of two members' configurations.
-//! Does not own: what follows from a difference (`config_handshake`).
 
 use crate::wire::plain_text::{MAX_CLUSTER_BYTES, is_plain};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,4 @@
 //! Settings of a member, and the dependencies that membership is given.
-//!
-//! Owns: the settings and their validation.
-//! Does not own: flags and files that settings come from (the program).
 
 use crate::cluster_config::ClusterConfig;
 use crate::metrics::MembershipMeter;

@@ -1,7 +1,4 @@
 //! Log lines about members.
-//!
-//! Owns: one message with its fields for each event.
-//! Does not own: when an event happens (`view`, `protocol`, `config_handshake`).
 
 use crate::cluster_config::ConfigDifference;
 use std::net::SocketAddr;

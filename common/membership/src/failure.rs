@@ -1,7 +1,4 @@
 //! Errors that end the membership of a running member.
-//!
-//! Owns: the errors and their remedies.
-//! Does not own: errors of the start (`config`), detecting them (`protocol`, `config_handshake`).
 
 use crate::cluster_config::ConfigDifference;
 use std::net::SocketAddr;

@@ -1,8 +1,5 @@
 //! Entry points for `tests/fuzz/`: a member without a socket, which gets bytes and time as arguments.
 //!
-//! Owns: connecting seal, messages and protocol as the actor does, and the assertions on everything that the protocol sends.
-//! Does not own: handling messages (`protocol`), files, waiting.
-//!
 //! Invariant: the same bytes at the same times have the same outcome.
 
 use crate::cluster_config::ClusterConfig;

@@ -1,9 +1,6 @@
 //! Cluster membership by gossip.
 //!
-//! Owns: the gossip protocol (SWIM, by `foca`), the encryption of its datagrams, and the view of the cluster that all other parts
-//! watch.
-//! Does not own: shard placement (`tidemark_model::cluster::placement`, a pure function of the view), all other traffic between
-//! members.
+//! The protocol is SWIM, as the crate `foca` implements it.
 //!
 //! ```text
 //! socket ── actor ── seal, replay ── message ── protocol ── foca

@@ -1,7 +1,4 @@
 //! Metrics of membership.
-//!
-//! Owns: the metrics of gossip.
-//! Does not own: the registry, which is an argument.
 
 use crate::wire::drop_reason::DropReason;
 use tidemark_model::cluster::member::{MemberState, NodeId, View};

@@ -1,8 +1,6 @@
 //! Data model, query engine and ownership rules of Tidemark, as pure functions of their arguments.
 //!
-//! Owns: events, blocks and their counts ([`data`]); queries and partial results ([`query`]); facts of [`pages`]; the [`usual`];
-//! the [`plan`] that joins these; members and shard placement ([`cluster`]).
-//! Does not own: sockets, files, threads, the clock, randomness. `Cargo.toml` proves it: it has no runtime.
+//! The crate uses no sockets, files, threads, clock or randomness, and depends on no runtime.
 //!
 //! Path of an event through this crate:
 //!

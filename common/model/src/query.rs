@@ -1,7 +1,4 @@
 //! Checked queries.
-//!
-//! Owns: what a query may ask for.
-//! Does not own: queries on the wire (`query::wire`), time steps and the earlier range (`steps`), answering (`scan`, `partial`, `answer`).
 
 pub mod answer;
 pub mod change;

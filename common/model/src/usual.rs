@@ -1,7 +1,6 @@
 //! Comparison with the usual: `versus=usual` and its forms.
 //!
-//! Owns: the syntax, and the words of the results.
-//! Does not own: asking. Each form names its queries, and makes its answer from theirs.
+//! Each form names its queries, and makes its answer from their answers.
 //!
 //! One `rule` tells a difference from chance. It is applied to a [`period`] and its running `sums`, to the [`shares`] of rows, and to stories by
 //! their [`ages`]. Only days that were [`counted`] are a basis. Alerts need far more than a verdict: see [`surges`].

@@ -1,8 +1,5 @@
 //! Copy of a refused event.
 //!
-//! Owns: the id, the site and the size limit of a copy.
-//! Does not own: storing copies (`queue`, `store`).
-//!
 //! The id is a function of the event's batch and position, so that a batch that is refused twice has one copy of each event. An event with
 //! an id of its own keeps it, also if it comes in another batch.
 

@@ -1,7 +1,4 @@
 //! Sends the copies of edges and coordinators to a node.
-//!
-//! Owns: the choice of the node, its time limits, and the task that empties a queue.
-//! Does not own: the queue, the files on the node (`keeper`).
 
 use crate::queue::CopyQueue;
 use std::time::Duration;

@@ -1,8 +1,5 @@
 //! Refused events as JSON and as a table.
 //!
-//! Owns: the names of the fields, and the form of events as in `POST /v1/events`.
-//! Does not own: writing the table as CSV (coordinators).
-//!
 //! Posted JSON is shown as it came. An event that came encoded has the fields of `POST /v1/events`, so that it can be corrected and
 //! posted. Content that is neither is a text, or bytes in Base64.
 

@@ -1,7 +1,4 @@
 //! A node's copies: of the events that it refused itself, and of those that edges and coordinators send it.
-//!
-//! Owns: copying the refused events of batches and blocks, the task that writes copies, and the node's service `RefusedEvents`.
-//! Does not own: the files (`store`), the reasons for refusals (`tidemark_model::data::split`).
 
 use crate::copy::{MAX_CONTENT_BYTES, RefusedBatch, RefusedBy, with_unacceptable_times};
 use crate::permission::limit_sites;

@@ -1,8 +1,5 @@
 //! Copies of refused events, which people can see and send again.
 //!
-//! Owns: making copies, their way to a node, their files, searching them, their JSON, and the batches that send their events again.
-//! Does not own: the reasons for refusals (`tidemark_model::data::split`, coordinators, edges), the requests to all nodes (coordinators).
-//!
 //! ```text
 //! edge, coordinator:  copy ──> queue ──> delivery ──┐
 //! node:               copy ─────────────────────────┴──> queue ──> keeper ──> store

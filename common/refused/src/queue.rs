@@ -1,8 +1,5 @@
 //! Queue of copies of refused events on their way to a file or a node.
 //!
-//! Owns: the limit on its size, the shares of sites and reasons, and the numbers of events without a copy.
-//! Does not own: where the copies go.
-//!
 //! A site may fill a sixteenth of the space at once, and with one reason half of that. Over three days each may add three times as much.
 //! So a sender that is broken never pushes out the events of others, and its newest events still appear, as a sample.
 

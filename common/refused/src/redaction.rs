@@ -1,8 +1,5 @@
 //! Removal of addresses, user agents and visitors from the text of a copy.
 //!
-//! Owns: the names of these fields in all formats that edges and coordinators accept.
-//! Does not own: encoded events, which have only the hash of a visitor (`copy`).
-//!
 //! The text may be invalid JSON of any depth. So it is scanned once and not parsed, and all else stays as its sender wrote it.
 
 use std::borrow::Cow;

@@ -1,8 +1,5 @@
 //! Batches that send refused events again.
 //!
-//! Owns: the identity of each event and batch, the size of batches, and the tally of their outcomes.
-//! Does not own: reading copies, sending batches (coordinators).
-//!
 //! Invariants:
 //! * An event is a block of its own, whose identity derives from its copy or from the sender's id. So it counts once, in any batch.
 //! * A batch has the seal time of the refused one. So events keep their times, nodes judge them as at the first time unless a setting has

@@ -1,7 +1,4 @@
 //! Search for the newest copies, on one node and over all of them.
-//!
-//! Owns: the limits of a reply, its order, and leaving out copies of the same event and events that count now.
-//! Does not own: reading files (`store`), the requests to the nodes.
 
 use crate::copy::{disown, id_in_site};
 use bytes::Bytes;

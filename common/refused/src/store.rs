@@ -1,8 +1,5 @@
 //! Files with copies of refused events.
 //!
-//! Owns: writing copies, reading the newest ones, and deleting old ones by age and size.
-//! Does not own: making copies (`copy`), selecting them (`search`), the format of the files (`tidemark-journal`).
-//!
 //! The files are a journal of their own, whose blocks have an encoded `KeepRefusedRequest` in place of columns. So damage loses only the
 //! records that it touches. Nothing waits for a sync: a loss of power may lose the copies of some seconds.
 

@@ -1,7 +1,4 @@
 //! Delays between retries.
-//!
-//! Owns: the delay after a number of failures.
-//! Does not own: the operation, the clock, the source of randomness.
 
 use std::time::Duration;
 

@@ -1,8 +1,5 @@
 //! Steps of a query that is explained, with their rows, bytes and time.
 //!
-//! Owns: the tree of steps, the current step of a task, and the limit on their number.
-//! Does not own: the choice and the names of steps (coordinators and nodes), their look (the command line).
-//!
 //! Steps nest like the spans of a trace: code within [`Step::run`] finds that step as [`Step::current`]. Other tasks and threads do not inherit
 //! it. If the query is not explained, all steps are inert: they allocate nothing, format nothing, and never read the clock.
 

@@ -1,7 +1,4 @@
 //! Errors as HTTP responses.
-//!
-//! Owns: the one form in which servers refuse a request: status, JSON and `Retry-After`.
-//! Does not own: the causes of errors (coordinators, edges).
 
 use axum::http::header::RETRY_AFTER;
 use axum::http::{HeaderValue, StatusCode};

@@ -1,10 +1,6 @@
 //! Network and process code that all servers and clients share.
 //!
-//! Owns: connections, ports, TLS and datagrams; tokens and permissions ([`access`]); metrics and traces ([`telemetry`]); tables of
-//! [`routes`] and settings ([`settings!`]); the nodes of other [`regions`]; the measured steps of a query ([`explain`]);
-//! the thread pool for computations ([`work`]). A simulated network provides its own
-//! [`Connect`](net::link::Connect), [`Datagrams`](net::datagrams::Datagrams) and [`Port`](net::port::Port).
-//! Does not own: the services that are served.
+//! A simulated network provides its own `Connect`, `Datagrams` and `Port`.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "access")]

@@ -1,7 +1,4 @@
 //! Rate limit for log messages that requests can repeat.
-//!
-//! Owns: when a message may be logged again, and the number of times it was suppressed.
-//! Does not own: the message.
 
 use parking_lot::Mutex;
 use std::time::Duration;

@@ -1,8 +1,5 @@
 //! Tables of metrics.
 //!
-//! Owns: the macro [`metrics!`](crate::metrics!), the types of its rows, and the page `/metrics`.
-//! Does not own: the tables (each crate has its own), the registry (an argument).
-//!
 //! A metric is one row. Its name, unit, help text, field and line in `docs/metrics.md` all derive from this row.
 
 use axum::response::{IntoResponse as _, Response};

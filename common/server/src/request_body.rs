@@ -1,8 +1,5 @@
 //! Bodies of requests.
 //!
-//! Owns: reading a body within a limit on its size, and decompressing it.
-//! Does not own: time limits, and the replies to errors (coordinators, edges).
-//!
 //! The limit holds for the body as it was sent, and for its decompressed content. So a small body cannot grow beyond it.
 
 use crate::work;

@@ -1,7 +1,4 @@
 //! Embedded files of the dashboard.
-//!
-//! Owns: the files that `build.rs` generates from the TypeScript in `src`, uncompressed and compressed, or the reason for their absence.
-//! Does not own: serving them (`tidemark_coordinator`), their content (`src`).
 #![forbid(unsafe_code)]
 
 /// File of the dashboard.

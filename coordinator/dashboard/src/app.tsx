@@ -1,7 +1,4 @@
 // Frame around the views: header, filters, connection state and keyboard shortcuts.
-//
-// Owns: the choice of the view, the shortcuts, and the state of the connection.
-// Does not own: the content of the views (views), the address (state/address.ts).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import type { Connection } from "./live";

@@ -1,9 +1,5 @@
 //! Memory and threads of readers.
 //!
-//! Owns: the owner of a reader's work (`reader`), its memory (`lease`, `metered`), and its turns on threads (`job`, `queue`).
-//! Does not own: the rule for shares (`tidemark_server::work::budget`), the numbers of queries and subscriptions (`query`, `live`), the
-//! memory of posts (`events`).
-//!
 //! Invariants:
 //! * Data whose size a caller can influence has a [`Lease`] from before its allocation until it is dropped or sent.
 //! * Nothing waits for memory, so jobs that each hold a part cannot block each other.

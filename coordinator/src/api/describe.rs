@@ -1,7 +1,4 @@
 //! Description of the schema for clients.
-//!
-//! Owns: the names of dimensions and measures, and the kinds of measures.
-//! Does not own: the schema (an argument), the meaning of the kinds (`tidemark_model`).
 
 use crate::query::link_scope::LinkScope;
 use serde::Serialize;

@@ -1,7 +1,4 @@
 //! Errors of queries as callers see them.
-//!
-//! Owns: their gRPC codes, and their causes for programs.
-//! Does not own: their texts (`query`), statuses and JSON (`tidemark_server::http_error`).
 
 use crate::admission::MemoryError;
 use crate::query::AnswerError;

@@ -1,7 +1,4 @@
 //! Extensions: parts of other crates that run within a coordinator, such as alerts.
-//!
-//! Owns: the trait that they implement, and the functions of a coordinator that they may call.
-//! Does not own: any extension.
 
 use crate::admission::{MemoryError, Reader};
 use crate::api::http::AppState;

@@ -1,7 +1,4 @@
 //! Entry points for fuzzing: the parsers of request bodies and parameters, without a port.
-//!
-//! Owns: calls of the parsers, and a summary of their results.
-//! Does not own: the parsers (`http::query`, `http::params`, `event_json`).
 
 use crate::api::http::{params, query};
 use crate::events::event_json;

@@ -1,7 +1,4 @@
 //! gRPC interface.
-//!
-//! Owns: the services `Analytics`, `Screens` and `Plans`, and the routes of all services, with health and reflection.
-//! Does not own: answering (`query`, `live`, `flow`, `describe`, `sites`), the port (`tidemark_server`).
 
 mod budgeted;
 mod refused;

@@ -1,8 +1,4 @@
 //! HTTP interface.
-//!
-//! Owns: the router, and the handlers for metrics and readiness.
-//! Does not own: the table of routes (`routes`), answering queries (`query`), forwarding events (`event_forwarder`),
-//! the form of errors (`tidemark_server::http_error`).
 
 mod app_state;
 mod body;

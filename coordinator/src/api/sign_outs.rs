@@ -1,8 +1,5 @@
 //! This coordinator's replica of the cluster's sign-outs.
 //!
-//! Owns: the anti-entropy with one node of each region.
-//! Does not own: sessions (`tidemark-signin`), the choice of the node (`notes`), the store (nodes).
-//!
 //! Each round compares digests, and then copies in both directions. So a sign-out survives while one member or the store has it, and
 //! no request of a person waits for a node.
 

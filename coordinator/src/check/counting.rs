@@ -1,6 +1,4 @@
 //! Rules for events that count, but not as their sender expects.
-//!
-//! Owns: the findings about visitors, repeated views, addresses, kinds and ignored fields, with their thresholds.
 
 use super::Subject;
 use super::event::CountedEvent;

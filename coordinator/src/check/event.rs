@@ -1,6 +1,4 @@
 //! Counted event, as the rules of a check see it.
-//!
-//! Owns: its row in a report, and telling browsers from other senders.
 
 use super::Subject;
 use super::personal::{self, PersonalField};

@@ -1,7 +1,4 @@
 //! Reports of a check, as events arrive.
-//!
-//! Owns: the requests for counted and refused events, and their pace.
-//! Does not own: following events (`event_feed`), the judgement (`check`).
 
 use super::event::{CountedEvent, without_query};
 use super::{MAX_EVENTS, Report, Sample, Subject};

@@ -1,8 +1,5 @@
 //! Check of a site: judges if its recent events are counted right. `tidemark check` and the dashboard show the same [`Report`].
 //!
-//! Owns: the sample of recent events, and the order of the rules.
-//! Does not own: the rules (`counting`, `pages`, `personal`, `refusal`, `visits`), fetching events (`feed`), the routes (`http::check`).
-//!
 //! Invariants:
 //! * A report is a function of the sample and the time. Only `feed` has I/O.
 //! * The sample has at most `MAX_EVENTS` counted events, and their texts are cut.

@@ -1,7 +1,5 @@
 //! Rules for the facts that a tracker sends about its page.
 //!
-//! Owns: telling pages with a tracker from others, telling stories from other pages, and the findings about lacking facts.
-//!
 //! A page is judged by its latest view, so a corrected page has no finding as soon as it is opened again.
 
 use super::event::{CountedEvent, without_query};

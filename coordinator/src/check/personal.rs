@@ -1,8 +1,5 @@
 //! Finds personal values that callers without the scope `events` can read.
 //!
-//! Owns: the forms of values that look personal, and their findings.
-//! Does not own: the names that such callers can read (`query::field_access`).
-//!
 //! Invariant: a finding has the name of a dimension, and none of its values or pages.
 
 use super::Subject;

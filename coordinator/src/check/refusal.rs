@@ -1,8 +1,5 @@
 //! Rules for refused events, and for posts that an edge turned away as a whole.
 //!
-//! Owns: finding the site and the page of a copy, and the findings about refusals.
-//! Does not own: the copies (`tidemark_refused`).
-//!
 //! The copy of a whole post has no site, and one reason for a wrong origin and an unknown site. Its body and its cause tell the rest.
 
 use super::Subject;

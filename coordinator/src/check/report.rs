@@ -1,7 +1,4 @@
 //! Report of a check.
-//!
-//! Owns: its fields, which are also its JSON, and the verdict that follows from its findings.
-//! Does not own: the rules that make findings.
 
 use crate::output::readable::isolated;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,5 @@
 //! Rule for visits that are split, mostly because their readers reach several edges.
 //!
-//! Owns: the finding `split-visits`, and its thresholds.
-//!
 //! The later part of such a visit starts with a link of the site itself. So does the visit of a reader who comes back to an open tab, and edges without a
 //! common key give one reader different hashes. So only the same visitor proves a split, and a large share of such starts suggests it.
 

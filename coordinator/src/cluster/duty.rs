@@ -1,8 +1,5 @@
 //! Duties: jobs that several nodes are set up for, and that one of them does, such as sending an alert.
 //!
-//! Owns: the choice of that node.
-//! Does not own: the jobs, the list of a node's duties (`/duties/NAME` of `tidemark-node`).
-//!
 //! The node with the oldest incarnation has the duty, because it has watched the cluster for the longest time. A node that
 //! does not answer counts as absent. So a partition can make two nodes do a job, but never none.
 

@@ -1,7 +1,4 @@
 //! Concurrent calls to many nodes.
-//!
-//! Owns: the deadline, collecting replies until then, and the reason for which a node has no reply.
-//! Does not own: the requests (`sites`, `readiness`), failover between nodes (`query::round`), connections (`peers`).
 
 use crate::admission::MemoryError;
 use futures::StreamExt as _;

@@ -1,8 +1,5 @@
 //! Way of notes, goals, shared links, sign-outs and settings to the store.
 //!
-//! Owns: the choice of the node, and failover to the next one.
-//! Does not own: the routes (`http::site_records`), the records themselves (nodes).
-//!
 //! All coordinators prefer the same node. So its cache serves all of them, and shows each change at once.
 
 use crate::cluster::fanout::{Deadline, NodeFailure};

@@ -1,8 +1,4 @@
 //! Current nodes of the cluster, and the connections to them.
-//!
-//! Owns: the routing for the current view, and closing the connections to members that left.
-//! Does not own: the view (given as a `watch`), the connections themselves (`tidemark_server::net::link`), the requests
-//! (`query`, `event_forwarder`, `sites`, `readiness`).
 
 use super::settings::SettingsReplica;
 use crate::admission::{Lease, metered_link};

@@ -1,8 +1,6 @@
 //! Readiness of the coordinator: the ability to return complete answers.
 //!
-//! Owns: probing the nodes in the view, checking that the reachable ones have all shards, and caching the result. A coordinator that
-//! is stopping is never ready.
-//! Does not own: the readiness of a node (reported by its own health service).
+//! The coordinator is ready if the reachable nodes have all shards. A coordinator that is stopping is never ready.
 
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;

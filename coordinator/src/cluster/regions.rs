@@ -1,8 +1,4 @@
 //! Other regions, which answer and accept events if the own one cannot.
-//!
-//! Owns: their nodes as [`Peers`], their order, and the sites that must not involve them.
-//! Does not own: following their nodes (`tidemark_server::regions`), the decision to use them (`query`, `event_forwarder`), comparing
-//! receipts (`health`).
 
 use crate::cluster::peers::Peers;
 use futures::future::join_all;

@@ -1,7 +1,4 @@
 //! Readers of each shard under a view of the cluster.
-//!
-//! Owns: the nodes that can answer for each shard, in the order of preference.
-//! Does not own: the view and connections (`peers`), the choice of the next reader (`query::scheduler`), calls (`fanout`).
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,8 +1,5 @@
 //! This coordinator's cache of the shared links.
 //!
-//! Owns: finding the link of a secret, and ending the links that are revoked, have expired, or cannot be confirmed.
-//! Does not own: the routes that a link reaches (`http::link_gateway`), the numbers that it shows (`query::link_scope`).
-//!
 //! One task loads all links, and only while some are in use or asked for. So requests with made-up secrets cause a bounded number of calls.
 
 use crate::cluster::notes::exchange_links;

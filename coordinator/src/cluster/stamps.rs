@@ -1,7 +1,6 @@
 //! Stamps: numbers that stay the same while a range of time has the same events.
 //!
-//! Owns: combining the stamps of all nodes. Any owner may answer a query, and one may learn of a change later than another.
-//! Does not own: the stamp of one node (`tidemark-node`), the caches that compare them (`screen`).
+//! A stamp combines those of all nodes, because any owner may answer a query, and one owner may learn of a change later than another.
 
 use super::fanout::{Deadline, NodeFailure, call_all};
 use super::peers::Peers;

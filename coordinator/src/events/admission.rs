@@ -1,8 +1,5 @@
 //! Limits on the posts in progress.
 //!
-//! Owns: their memory, their number, and the queue of large ones.
-//! Does not own: parsing (`event_json`), the time for sending (`event_forwarder`).
-//!
 //! Half of the budget is for bodies, and for the events of small posts. Large posts take turns in the other half. If they all ran at once, an
 //! overload would make each of them miss its time limit after the work is done, and their retries would keep it so.
 

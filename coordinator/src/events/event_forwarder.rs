@@ -1,8 +1,5 @@
 //! Forwards posted events to a node.
 //!
-//! Owns: the identity and seal time of a post, the choice of the node, and retries on other nodes.
-//! Does not own: parsing the body (`event_json`), counting the events (done by the nodes).
-//!
 //! # Identities
 //!
 //! Sending a batch is idempotent: nodes count it once per identity (producer, seq). So the same batch can go to one node after another

@@ -1,8 +1,5 @@
 //! Events of a body of `POST /v1/events`.
 //!
-//! Owns: the fields `site` and `id` of an event, and the notes on a body for its reply.
-//! Does not own: reading JSON (`tidemark_model::data::post`), the validation of events (done by the nodes), sending them (`event_forwarder`).
-//!
 //! Unknown fields are reported as ignored, and the event counts.
 
 use serde_json::Value;

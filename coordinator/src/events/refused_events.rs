@@ -1,7 +1,4 @@
 //! Refused events of all nodes.
-//!
-//! Owns: choosing the elements of a post that are copied, and the requests to all nodes.
-//! Does not own: the copies and everything that is done with them (`tidemark_refused`).
 
 use crate::admission::{Held, Job, metered_link};
 use crate::cluster::fanout::{Deadline, NodeFailure, call_all};

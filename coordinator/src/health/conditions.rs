@@ -1,8 +1,6 @@
 //! The table of conditions.
 //!
-//! Owns: each condition with its thresholds, texts and alert. The table in `docs/conditions.md` and the rules in `deploy/grafana/alerts.yml`
-//! are made from it.
-//! Does not own: the evidence (`evidence`, `visit`).
+//! The table in `docs/conditions.md` and the rules in `deploy/grafana/alerts.yml` are generated from this table.
 
 use super::evidence::{FAILED, READ_ONLY};
 use super::format::{duration, percent};

@@ -1,7 +1,4 @@
 //! Reports of the nodes, arranged for the checks.
-//!
-//! Owns: the evidence, and the checks that need more than a few lines.
-//! Does not own: the table of conditions (`conditions`).
 
 use super::Verdict;
 use super::format::{duration, names};

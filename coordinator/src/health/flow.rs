@@ -1,8 +1,4 @@
-//! Monitors the flow of events through the cluster.
-//!
-//! Owns: polling the status of all nodes once per second, shared by all watchers, and the report that follows from it.
-//! Does not own: judging it (`health`), the numbers of each stage (`flow::stages`), the wire formats (`grpc`,
-//! `http::flow`).
+//! Monitors the flow of events through the cluster. All watchers share one poll of the nodes per second.
 //!
 //! Nodes are polled only while a client watches, or Prometheus scrapes. The last samples are kept, so that occasional single reports have
 //! rates as well.

@@ -1,7 +1,6 @@
 //! The one judge of a cluster's health.
 //!
-//! Owns: the table of conditions ([`CONDITIONS`]), the findings that follow from it, and their metric. Pure.
-//! Does not own: polling the nodes (`flow`), showing findings (`tidemark doctor`, the page System, the rules of Prometheus).
+//! The functions are pure.
 //!
 //! A coordinator judges the reports of the nodes. It cannot see that it is unreachable itself, and it runs no queries of its own. For such
 //! conditions `tidemark doctor` collects a [`Visit`], which the same table judges.

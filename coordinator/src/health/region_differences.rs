@@ -1,8 +1,5 @@
 //! Compares the receipts of this region with those of the others, in the background.
 //!
-//! Owns: the hours that each round compares, and the rule for a difference that remains.
-//! Does not own: receipts (`query::receipts`), reporting differences (`health`).
-//!
 //! The exchange compares identities of blocks. Receipts are an independent check: they count the events in these blocks.
 
 use crate::admission::Reader;

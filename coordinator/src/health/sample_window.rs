@@ -1,7 +1,6 @@
 //! Recent samples of the counters of the nodes and the coordinator.
 //!
-//! Owns: the selection of the samples that are kept, and the differences between them. Pure: times are arguments.
-//! Does not own: the conditions that follow from them (`conditions`).
+//! The functions are pure: times are arguments.
 //!
 //! Counters are compared only within the same incarnation of a node, so a restart does not look like a decrease.
 

@@ -1,7 +1,4 @@
 //! Evidence that only a visitor of the cluster has.
-//!
-//! Owns: its form, and the helpers of the checks on it.
-//! Does not own: collecting it (`tidemark doctor`), the table of conditions (`conditions`).
 
 use super::format::names;
 use super::{Verdict, Verdicts};

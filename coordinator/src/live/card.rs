@@ -1,7 +1,4 @@
 //! One query of an upstream.
-//!
-//! Owns: its newest version, and the retries after its errors.
-//! Does not own: the times of its updates, and publishing them (`live::upstream`).
 
 use super::fallback;
 use super::pace::Delay;

@@ -1,7 +1,6 @@
 //! Notifies upstreams of changes on the nodes.
 //!
-//! Owns: a stream of changes from each node in the view, and notifying the listeners of the changed sites.
-//! Does not own: the content of a change. Listeners query the nodes again (`live::upstream`).
+//! Listeners learn the content of a change by querying the nodes again.
 //!
 //! A missed change is recovered: all listeners are notified whenever a stream breaks or the view changes.
 

@@ -1,8 +1,5 @@
 //! Follows events as they arrive.
 //!
-//! Owns: calling the nodes when events of the site arrive, and returning each event once.
-//! Does not own: searches (`query::event_search`), detecting changes (`live`), the wire formats (`grpc`, `http::events::stored`).
-//!
 //! Each node returns the events that its journal got since the last call, for the shards of which it is the first reader. If a node fails, another
 //! node becomes the first reader, or a commit takes events out of a journal first, a search of the journals and the recent commits fills the gap.
 //! It goes by the time of commits, because an event of any time may have arrived.

@@ -1,7 +1,4 @@
 //! Updates for one subscriber.
-//!
-//! Owns: the answers that the subscriber has, and their difference to the newest ones.
-//! Does not own: the newest answers (`live::upstream`), the form of events (`answer_json`), the streams (`grpc`, `http::watch`).
 
 use super::card::CardState;
 use super::error::SubscriptionError;

@@ -1,8 +1,5 @@
 //! Divides the queries of a stream into groups that are answered together.
 //!
-//! Owns: the rule for groups, and their identity across subscribers.
-//! Does not own: answering a group (`live::upstream`).
-//!
 //! Invariant: all queries of a group have the same sources, so these are in earlier groups.
 
 use super::upstream::Upstream;

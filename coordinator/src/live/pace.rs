@@ -1,8 +1,5 @@
 //! Backpressure on live answers.
 //!
-//! Owns: the rest after slow rounds, and the delay that subscribers are told.
-//! Does not own: the rounds and their ticks (`live::upstream`, `live::ticker`).
-//!
 //! A cluster that cannot keep up answers slowly. An upstream then rests as long as it has waited, which leaves the nodes time for events and commits.
 
 use super::DEFAULT_INTERVAL;

@@ -1,8 +1,5 @@
 //! The common beat of a site's live queries.
 //!
-//! Owns: the times of ticks, what the rounds of a tick share, and the one task in which they run.
-//! Does not own: the rounds (`live::upstream`), putting their queries into one call (`crate::query`).
-//!
 //! Time is divided into slots of nineteen twentieths of the interval, so a change that just missed a tick shows within the interval. A slot has at most
 //! one tick. That of a quiet site comes with its first change, and that of a busy one at the start of the slot. So all busy sites tick
 //! together, and share one call to each node.

@@ -1,8 +1,5 @@
 //! Keeps the answers of a group of queries up to date, for all its subscribers.
 //!
-//! Owns: the times at which the queries are repeated, and publishing their answers together.
-//! Does not own: each query and its errors (`live::card`), the answer that each subscriber has (`live::feed`).
-//!
 //! The queries are repeated when a node reports a change, when an answer that they refer to changes, when time alone changes theirs (a step
 //! begins, or visitors of five minutes ago no longer count as active), and regularly while data is missing or another region answers. The
 //! first round starts at once, and the others with a tick of the site (`live::ticker`). A separate subscription is a group of one.

@@ -1,7 +1,4 @@
 //! One answer of a live query, with its change from the previous one.
-//!
-//! Owns: the memory of both, for as long as any subscriber has this version.
-//! Does not own: the sequence of versions (`live::upstream`).
 
 use crate::admission::{Held, Job, Lease, MemoryError, run_in_place};
 use crate::output::answer_json::change_event;

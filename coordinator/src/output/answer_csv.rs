@@ -1,8 +1,6 @@
 //! CSV form of answers (RFC 4180).
 //!
-//! Owns: a header with the columns, and a record per row.
-//! Does not own: the facts, which CSV cannot express; the caller reports separately whether the answer is complete. Names of files
-//! (`file_name`).
+//! CSV cannot express the facts of an answer, so the caller reports separately if the answer is complete.
 //!
 //! A group without a value has the same name as on the dashboard. A value that equals this name gets an apostrophe in front, like a formula
 //! (`csv_writer`). Numbers are unchanged, and missing ones are empty fields.

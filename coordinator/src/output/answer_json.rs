@@ -1,7 +1,6 @@
 //! JSON form of answers and changes.
 //!
-//! Owns: the fields `columns`, `rows` (of plain values) and `facts`. Counts are numbers, missing values are null.
-//! Does not own: the JSON form of queries (the wire types implement serde), errors (`error`).
+//! Counts are numbers, and missing values are null.
 
 use bytes::Bytes;
 use serde::ser::SerializeStruct as _;

@@ -1,7 +1,6 @@
 //! The writer of all CSV (RFC 4180).
 //!
-//! Owns: quoting, and the apostrophes that keep a spreadsheet from running a text as a formula.
-//! Does not own: the columns of any file.
+//! An apostrophe in front of a text keeps a spreadsheet from running the text as a formula.
 //!
 //! A spreadsheet that splits at semicolons or tabs ignores the quotes of all columns but the first. So a cell can also begin within a
 //! text. To read a text back, drop one apostrophe at its start and after each of [`SEPARATORS`].

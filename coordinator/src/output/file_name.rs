@@ -1,8 +1,5 @@
 //! Names of exported files: `example.com by url where device mobile 2026-12-20 to 2026-12-21.csv`.
 //!
-//! Owns: the words of a name, and the header `Content-Disposition` with it.
-//! Does not own: the content of files (`answer_csv`).
-//!
 //! A name has only letters, digits and `.-_,`, which every system accepts. The header has a second name if there are letters beyond ASCII
 //! (RFC 6266), and browsers prefer it. In the first one, the site is spelled as in the domain name system.
 

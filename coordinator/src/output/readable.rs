@@ -1,7 +1,4 @@
 //! Texts of visitors and sites, for people who read them among other words.
-//!
-//! Owns: readable addresses, and texts that do not turn the words beside them around.
-//! Does not own: the length of texts, and quoting them for a format.
 
 use std::borrow::Cow;
 use tidemark_model::data::text::{ISOLATE, is_mark, one_line};

@@ -1,7 +1,6 @@
 //! Answers, events and receipts as typed columns.
 //!
-//! Owns: the names and types of the columns. They are those of the tables for other engines, so that SQL can append one to the other.
-//! Does not own: the files (`typed_file`).
+//! The columns have the names and types of the tables for other engines, so that SQL can append one to the other.
 //!
 //! The columns depend on the request and the schema only, never on the rows: an engine may fetch a URL once for its columns, and again for its
 //! rows. A text that is not set is NULL.

@@ -1,8 +1,5 @@
 //! CSV form of stored events.
 //!
-//! Owns: the columns.
-//! Does not own: texts that spreadsheets would run (`answer_csv`), the fields of an event (`stored_event_json`).
-//!
 //! Each dimension and value that an event has is a column. Anybody can send events with new names, so their number is limited: the fields
 //! of the most events have columns, and the others are together in the last column, as JSON.
 

@@ -1,8 +1,5 @@
 //! JSON form of stored events.
 //!
-//! Owns: the fields.
-//! Does not own: the same as CSV (`stored_event_csv`), the fields of posted events (`event_json`).
-//!
 //! The fields of the event have the names that `POST /v1/events` accepts, except for the visitor, of whom only a hash is stored.
 
 use crate::output::answer_json::MissingJson;

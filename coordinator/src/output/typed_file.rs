@@ -1,8 +1,5 @@
 //! Files with typed columns, for other programs: Arrow's stream format, and Parquet.
 //!
-//! Owns: encoding batches of rows piece by piece.
-//! Does not own: the columns (`record_batches`), the metadata and the response (`http::typed`).
-//!
 //! Invariant: the pieces of an unfinished file are no valid file. Parquet lacks its footer. An Arrow stream is valid if it ends between two
 //! messages, so the last byte of each message stays in the writer until the next piece.
 

@@ -1,9 +1,5 @@
 //! Collects the partials of a query from the nodes, mostly in one round.
 //!
-//! Owns: the rounds and their time limits.
-//! Does not own: failover between nodes (`scheduler`, `round`), merging
-//! (`query`), the calls for partials (`node_call`).
-//!
 //! One node per shard is asked for a partial. Nearly always this round is the only one. The queries of a screen or tick share it (`gathering`).
 //!
 //! In the first round, one node reads a part, or the totals of an old day, for all shards. If nodes see different states of these days, the round

@@ -1,7 +1,4 @@
 //! Errors of queries.
-//!
-//! Owns: the reasons for which a query gets no answer.
-//! Does not own: their gRPC codes and HTTP statuses (`crate::api::error`).
 
 use super::field_access::HiddenField;
 use crate::admission::MemoryError;

@@ -1,7 +1,4 @@
 //! Searches for single events.
-//!
-//! Owns: checking a search and the caller's permission, and merging the events of all nodes.
-//! Does not own: following events (`crate::live::event_feed`), failover between nodes (`round`), the events of a node.
 
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};

@@ -1,8 +1,5 @@
 //! Asks other regions if the own one has a partial answer.
 //!
-//! Owns: the choice among the answers of several regions, and the facts about it.
-//! Does not own: the regions that may be asked (`regions`).
-//!
 //! An answer always comes from one region. Merging shards of several would hide which events it may lack.
 
 use super::{Form, QueryService};

@@ -1,8 +1,5 @@
 //! Access of queries to the dimensions and values that events have and the schema lacks.
 //!
-//! Owns: the names that need the scope `events`, and the setting that adds to them.
-//! Does not own: the names that a shared link shows (`link_scope`), finding personal values (`check::personal`).
-//!
 //! Invariant: the decision follows from the name alone, so a refusal tells nothing about the events.
 
 use tidemark_model::data::excerpt::quoted;

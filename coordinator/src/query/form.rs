@@ -1,7 +1,4 @@
 //! The two forms of the result of a plain query: an answer, or the merged partial.
-//!
-//! Owns: merging the partials, and the few steps in which the forms differ.
-//! Does not own: collecting and failover, which are the same for both (`query`).
 
 use super::node_partial::CollectedPartials;
 use super::{AnswerError, FollowedQuery, missing};

@@ -1,7 +1,4 @@
-//! Latency of recent replies of nodes.
-//!
-//! Owns: the latencies of recent replies, and the hedge delay that follows from them.
-//! Does not own: measuring (`round`), the time of hedges (`scheduler`).
+//! Latencies of recent replies of nodes, and the hedge delay that follows from them.
 
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};

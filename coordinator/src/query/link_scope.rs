@@ -1,8 +1,5 @@
 //! The numbers that a shared link shows.
 //!
-//! Owns: the names that its queries may use, adding its filter, and the facts and errors that it may see.
-//! Does not own: the routes that it reaches (`http::link_gateway`), its events and rows (`viewed`), the values of its filters (`guesses`).
-//!
 //! Invariant: names and facts are allow-lists, so a new one stays hidden until it is added here.
 
 mod guesses;

@@ -1,7 +1,4 @@
 //! Entries for missing data in the facts of an answer.
-//!
-//! Owns: the entries for shards without a reply, and for nodes that disagree.
-//! Does not own: the set of these shards (`scheduler`), events that a node may lack (the node tells it with its reply).
 
 use super::node_partial::CollectedPartials;
 use super::scheduler::MissingShard;

@@ -1,9 +1,4 @@
 //! Answers plain queries: those that nodes understand.
-//!
-//! Owns: the limit on concurrent queries, checking a query, merging its partials, and counting its outcome.
-//! Does not own: the rest of the language, and requests as a whole (`crate::screen`),
-//! collecting partials (`collector`; one round: `round`; failover: `scheduler`), repeated
-//! queries (`refresh`), the entries for missing data (`missing`), asking other regions (`failover`).
 
 mod collector;
 mod error;

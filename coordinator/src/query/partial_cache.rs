@@ -1,7 +1,4 @@
 //! Cache of partials for a query that is repeated.
-//!
-//! Owns: the last partial of each node, and detecting whether any of them changed since the last answer.
-//! Does not own: the choice of the replies that count (`scheduler`), the time of repetitions (`crate::live`).
 
 use super::node_partial::{CollectedPartials, NodePartial};
 use super::round::NodeReply;

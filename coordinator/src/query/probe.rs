@@ -1,7 +1,4 @@
 //! The probe of a comparison: a second query, for the bucket that the open one is compared with.
-//!
-//! Owns: asking for it beside the query, and the facts if it is partial.
-//! Does not own: its range and its share in the numbers (`tidemark_model::query::versus`).
 
 use super::collector::PartialCollector;
 use super::node_partial::CollectedPartials;

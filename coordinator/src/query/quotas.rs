@@ -1,8 +1,5 @@
 //! Quotas for the queries of a single site.
 //!
-//! Owns: the quotas of sites, and their current use.
-//! Does not own: the limit on all queries together (`query`), measuring rates, the error for exceeded quotas (`tidemark_model`).
-//!
 //! The cost of a query is the number of rows that nodes scanned, and is known only afterwards. So a query is admitted while any
 //! quota remains, and charged when it is answered. Subscriptions are not charged: nodes scan only changes for them, and
 //! `max_subscriptions` limits their number.

@@ -1,7 +1,4 @@
 //! Receipts of the whole cluster.
-//!
-//! Owns: adding up the receipts of all nodes, each shard once.
-//! Does not own: the caller's permission, failover between nodes (`round`), the receipts of a node.
 
 use super::round::{FanoutRound, NodeReply, ReplyData};
 use super::scheduler::{FanoutScheduler, FanoutTiming, ShardRequest};

@@ -1,7 +1,4 @@
 //! Answers queries that are repeated, for live answers and alerts.
-//!
-//! Owns: deciding if the answer can have changed, and the time limit.
-//! Does not own: the cached partials (`partial_cache`), increments (`followed`), the time of repetitions (`live`).
 
 mod calls;
 mod followed;

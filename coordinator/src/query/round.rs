@@ -1,7 +1,4 @@
 //! One round of requests: runs until every shard counts, or the time is over.
-//!
-//! Owns: the requests in flight, the replies that count, and following changes of the view.
-//! Does not own: the order of requests and the choice of replies (`scheduler`), the content of requests (`collector`).
 
 use super::AnswerError;
 use super::scheduler::{FanoutScheduler, MissingShard, ReplyVerdict, RequestId, RequestReason, ShardRequest};

@@ -1,8 +1,7 @@
 //! Schedules the requests for the shards of a query, and decides which replies count.
 //!
-//! Owns: the order in which the readers of each shard are asked (the first one, a hedge to the next one if it is slow, the next one if
-//! it fails or is not ready, and all of them again after a pause), and the choice among replies that overlap.
-//! Does not own: sending, waiting and the replies themselves (`round`), the time (an argument), the readers of a shard (`routing`).
+//! The first reader of a shard is asked first. The next reader gets a hedge if the first is slow, and the request if the first fails or is not ready. After a
+//! pause, all readers are asked again.
 //!
 //! A reply is one merged partial over several shards, and none of them can be taken out. So it counts as a whole or not at all.
 //!

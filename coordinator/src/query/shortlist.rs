@@ -1,7 +1,4 @@
 //! Takes a top list of URLs through its stages.
-//!
-//! Owns: the round that ranks, and the stage of a repeated list.
-//! Does not own: the stages and their proof (`tidemark_model::query::ListStage`), the round for the rows (`collector`).
 
 use super::collector::contents;
 use super::node_partial::CollectedPartials;

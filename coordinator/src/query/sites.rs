@@ -1,7 +1,4 @@
 //! List of all sites.
-//!
-//! Owns: the union of the sites of all nodes, and detecting that it is complete.
-//! Does not own: calls to nodes (`fanout`), the sites of a single node.
 
 pub(crate) mod similar;
 

@@ -1,7 +1,4 @@
 //! Finds out which URLs of a filter are stored with their parameters.
-//!
-//! Owns: the order of the lookups, and reporting one that nodes did not answer.
-//! Does not own: the lookups and the meaning of their result (`tidemark_model::query::UrlLookup`).
 
 use super::partial_cache::PartialCache;
 use super::{AnswerError, QueryService};

@@ -1,7 +1,4 @@
 //! Loads the values on which the views of a site's pages agree.
-//!
-//! Owns: the periods that are cached apart, and the cases in which their answers prove nothing.
-//! Does not own: the values (`tidemark_model::query::stories`), their use (`facts`, `corrections`).
 
 use super::{Asker, Loaded, is_lasting};
 use crate::admission::run_in_place;

@@ -1,7 +1,4 @@
 //! The layers' access to the nodes, for one evaluation of a screen.
-//!
-//! Owns: the one time and job of the evaluation, asking equal queries once, and the choice among the caches.
-//! Does not own: the caches (`past`, `repeats`), putting the queries of a job into one call (`crate::query`).
 
 use super::past::{self, AnyValue, Key, Loaded};
 use super::repeats::Repeats;

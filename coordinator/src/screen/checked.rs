@@ -1,8 +1,5 @@
 //! One query of a screen, from its check to its answer.
 //!
-//! Owns: the steps before and after the layers: rights, references, hints, and the rules of shared links.
-//! Does not own: admission, and the order of the queries (`once`, `crate::live`).
-//!
 //! Invariant: references read finished answers, so a link passes on only the rows that it may see.
 
 mod live;

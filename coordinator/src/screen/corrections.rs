@@ -1,7 +1,4 @@
 //! Finds the pages whose views disagree about a fact.
-//!
-//! Owns: the order of the queries, and the time for which their results are kept.
-//! Does not own: the queries and the comparison (`tidemark_model::query::stories`), the facts of these pages (`facts`).
 
 use super::{Asker, Loaded, agreement, is_lasting};
 use crate::admission::run_in_place;

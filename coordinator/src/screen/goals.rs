@@ -1,7 +1,4 @@
 //! The layer for goals.
-//!
-//! Owns: fetching a site's goals, and the order of the queries for conversions and for all visitors.
-//! Does not own: these queries, the numbers and the hints (`tidemark_model::query::stories`).
 
 use super::funnel;
 use super::goal_pattern::stored_pattern;

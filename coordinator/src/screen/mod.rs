@@ -1,8 +1,5 @@
 //! Screens: the queries of one request, in the whole query language. A single query is a screen of one.
 //!
-//! Owns: the state of all screens, and the facts that pass from an inner answer to the outer one.
-//! Does not own: plain queries, which nodes understand (`crate::query`), the times at which a screen is repeated (`crate::live`).
-//!
 //! ```text
 //! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
 //!                   '--> references     '--> funnel            |--> facts  '--> past

@@ -1,8 +1,5 @@
 //! Answers a query or a screen once.
 //!
-//! Owns: admission, running the queries together, and counting their outcomes.
-//! Does not own: the steps of each query (`checked`).
-//!
 //! The queries about one site are one job, with one permit. They start in one task, so that they reach the nodes together.
 
 use super::{Asker, CheckedQuery, MAX_QUERIES, ScreenService, source_failed};

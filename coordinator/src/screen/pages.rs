@@ -1,7 +1,4 @@
 //! The layer for facts of pages: `url.title`, `visit_story.author`.
-//!
-//! Owns: the order of its queries and lookups, and passing on their gaps.
-//! Does not own: the queries and the rows (`tidemark_model::query::stories`), the lookup (`facts`).
 
 use super::{Asker, add_gaps, corrections, facts, is_lasting};
 use crate::query::{AnswerError, Merged};

@@ -1,8 +1,5 @@
 //! Filters that refer to the rows of another query.
 //!
-//! Owns: checking references, and replacing them by values.
-//! Does not own: waiting for the other query (`once`, `crate::live`).
-//!
 //! Invariant: a query refers only to earlier ones, so there are no cycles.
 
 use crate::query::AnswerError;

@@ -1,7 +1,4 @@
 //! The inner queries of a live query, from one answer to the next.
-//!
-//! Owns: keeping the state of each for as long as every answer asks it.
-//! Does not own: updating that state (`asker`).
 
 use parking_lot::Mutex;
 use std::any::{Any, TypeId};

@@ -1,7 +1,4 @@
 //! The layer for refunds.
-//!
-//! Owns: the order of its queries.
-//! Does not own: these queries and the subtraction (`tidemark_model::query::stories::revenue`).
 
 use super::goal_pattern::stored_pattern;
 use super::{Asker, add_gaps, is_lasting, pages};

@@ -1,7 +1,4 @@
 //! The stamps of one evaluation, and those that live answers keep.
-//!
-//! Owns: asking for each range once, and for those that are needed at the same moment in one call.
-//! Does not own: the call (`crate::cluster::stamps`).
 
 use crate::admission::Job;
 use crate::cluster::fanout::Deadline;

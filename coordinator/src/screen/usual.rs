@@ -1,7 +1,4 @@
 //! Layer that compares with the usual.
-//!
-//! Owns: the order of the inner queries, and their gaps.
-//! Does not own: these queries and the verdicts (`tidemark_model::usual`), keeping the answers about earlier weeks (`past`).
 
 mod stories;
 mod why;

@@ -1,6 +1,4 @@
 // Chromium, Firefox or WebKit under W3C WebDriver, the one protocol that Debian's builds of all three support.
-//
-// Owns: their settings, and the commands that the tests use. Does not own: installing them (run).
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 // A world whose site, edge and dashboard each have an HTTPS origin, behind a proxy for browsers.
 //
-// Owns: the proxy, which refuses all other hosts, and further server processes. Does not own: the pages of the site (subclasses).
+// The proxy refuses all other hosts.
 // The overlay needs such origins, and the tracker's posts are cross-site requests, as in production.
 
 import assert from "node:assert/strict";

@@ -1,6 +1,6 @@
 // A WordPress site with its default theme and the plug-in of docs/wordpress.md.
 //
-// Owns: a copy of the folder TIDEMARK_WORDPRESS, its settings, PHP's web server, and MariaDB on a Unix socket. Does not own: posts and users (tests).
+// The site is a copy of the folder TIDEMARK_WORDPRESS. It runs on PHP's web server, with MariaDB on a Unix socket.
 
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";

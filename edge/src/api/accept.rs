@@ -1,8 +1,5 @@
 //! Acceptance of a parsed post, in any format.
 //!
-//! Owns: the order of its steps: retries, rates, events, visits, new values, the queue; and undoing them if the events are not stored.
-//! Does not own: the steps themselves, replies (`collect`, `http`, `trackers`).
-//!
 //! All steps run before the only wait, so a waiting post needs nothing of its request.
 
 use crate::api::address::Client;

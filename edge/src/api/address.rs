@@ -1,7 +1,4 @@
-//! Address of the client.
-//!
-//! Owns: the choice between the connection's address and one that a trusted proxy reports.
-//! Does not own: the forms of an address (`tidemark_model::data::visitor`), uses of the address (`visitor`, `geo`, rate limits).
+//! Address of the client: that of the connection, or the one that a trusted proxy reports.
 
 use axum::http::{HeaderMap, HeaderName};
 use ipnet::IpNet;

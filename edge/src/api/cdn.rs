@@ -1,7 +1,4 @@
 //! Setups of CDNs that put their own user agent or address in the place of a reader's.
-//!
-//! Owns: their recognition, for the log and for `tidemark check`.
-//! Does not own: the choice of the address (`address`).
 
 use crate::api::address::{self, Client, FORWARDED_FOR};
 use axum::http::HeaderMap;

@@ -1,8 +1,5 @@
 //! `GET /v1/check?site=...`: tells a sender the fate that its posts would have, for `tidemark check`.
 //!
-//! Owns: the reply.
-//! Does not own: the rules for sites and origins (`sites`), the client's address (`address`).
-//!
 //! The request counts and logs nothing. The reply reveals no more of the settings than the reply to a post does, besides the handling of
 //! the sender's own address.
 

@@ -1,8 +1,5 @@
 //! The collector: posts of the tracker and of servers.
 //!
-//! Owns: the way from a request to its reply.
-//! Does not own: parsing (`post`), accepting the post (`accept`).
-//!
 //! These posts are nearly all requests of an edge, so a listening port passes them here without the router.
 
 use crate::api::accept::TakenPost;

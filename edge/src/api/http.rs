@@ -1,8 +1,4 @@
 //! HTTP interface of the edge.
-//!
-//! Owns: checks of site, origin and rate, reading bodies, and replies.
-//! Does not own: the table of routes (`routes`), parsing posts (`post`), accepting them (`accept`), the collector (`collect`),
-//! the tracker (`tracker`).
 
 use crate::api::address::{self, Client, TrustedProxies, UNKNOWN_ADDRESS};
 use crate::api::cdn;

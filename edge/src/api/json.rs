@@ -1,7 +1,4 @@
 //! Bodies in JSON.
-//!
-//! Owns: applying the repairs of `tidemark_model::data::json` to a whole body.
-//! Does not own: the fields of posts (`post`, `trackers`).
 
 use std::borrow::Cow;
 use tidemark_model::data::json;

@@ -1,7 +1,4 @@
 //! Reasons why the events of a request do not count.
-//!
-//! Owns: name, status and text of each reason.
-//! Does not own: the form of the reply (`tidemark_server::http_error`), counting refusals (`metrics`).
 
 use axum::http::StatusCode;
 use std::time::Duration;

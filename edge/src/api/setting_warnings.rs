@@ -1,6 +1,4 @@
 //! Log messages about settings that make numbers wrong.
-//!
-//! Owns: their text, and the limit for repeated messages.
 
 use crate::sites::{SANDBOX_ORIGIN, origin_of};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

@@ -1,7 +1,4 @@
 //! Scripts that pages load: the tracker, and the overlay for editors.
-//!
-//! Owns: serving them compressed, and with cache headers.
-//! Does not own: the scripts (`tracker/`), bundling them (`build.rs`).
 
 use crate::sites::Sites;
 use axum::body::Body;

@@ -1,6 +1,4 @@
 //! Places of addresses.
-//!
-//! Owns: looking up addresses in a database in MaxMind's format, and the built-in one.
 
 use super::place::{Place, PlaceDetail};
 use maxminddb::PathElement::{self, Index, Key};

@@ -1,8 +1,5 @@
 //! Turns a posted event into one for the cluster.
 //!
-//! Owns: canonical URLs, times by the edge's clock, the event's device, browser, source, channel and place, and the recognition of bots.
-//! Does not own: the rules themselves (`tidemark_model::data::enrich`), the visitor's hash (`visitor`).
-//!
 //! A dimension in the posted event overrides the derived one.
 
 pub(crate) mod geo;

@@ -1,7 +1,4 @@
 //! Place of a reader: country, subdivision and city.
-//!
-//! Owns: their forms, the headers of CDNs, and the choice between a header and the database.
-//! Does not own: the database (`geo`), trust in a proxy (`address`).
 
 use super::geo::PlaceDatabase;
 use crate::api::address;

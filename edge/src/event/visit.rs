@@ -1,7 +1,4 @@
 //! The way from a posted event to its visit.
-//!
-//! Owns: the choice among the ways to a visit, and the link of a page.
-//! Does not own: placing the event (`visits`).
 
 use super::{EventBuilder, RequestContext, visitor_address};
 use crate::post::PostedEvent;

@@ -1,7 +1,6 @@
 //! Hashes of visitors, and their salts.
 //!
-//! Owns: the salt of a day, its file, and visitors who stay over midnight.
-//! Does not own: the hash function (`tidemark_model::data::visitor`). Addresses and user agents are hashed and not stored.
+//! Addresses and user agents are hashed, and never stored.
 //!
 //! Invariants:
 //! * Without the salt, no hash leads back to its visitor. The salt of a day is deleted from disk when the day is over, and from memory four

@@ -1,8 +1,5 @@
 //! Passes requests of other products' trackers on to the old system.
 //!
-//! Owns: the addresses, and delivering stored requests until each has a response.
-//! Does not own: storing them (`spool`), their form on disk (`request`), the trackers (`crate::trackers`).
-//!
 //! A request is on disk before the tracker gets its reply, and nothing waits for the old system. A request whose response is lost in a crash is
 //! sent again.
 

@@ -1,7 +1,4 @@
-//! A stored request.
-//!
-//! Owns: the headers that the old system needs, and the form on disk: that of HTTP/1.
-//! Does not own: encryption (`spool`).
+//! A stored request, in the form of HTTP/1, with the headers that the old system needs.
 
 use axum::http::header::{
     ACCEPT_LANGUAGE, AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, DNT, HeaderName, HeaderValue, ORIGIN,

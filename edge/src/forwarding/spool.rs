@@ -1,8 +1,5 @@
 //! Encrypted requests on disk.
 //!
-//! Owns: a journal of them, and their key.
-//! Does not own: the journal's files, checks and limits (`tidemark-journal`), delivery (`super`).
-//!
 //! A copy of the journal's files is unreadable without the file `key`. A new key is drawn at each start with an empty journal, so that remains of
 //! deleted files on the disk cannot be read either.
 

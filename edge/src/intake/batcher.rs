@@ -1,8 +1,5 @@
 //! Task that sends the events of many requests as one batch.
 //!
-//! Owns: the producer, the size and time of batches, and publishing the rules.
-//! Does not own: replies (`waiter`).
-//!
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
 use super::held_sales::HeldSales;

@@ -1,8 +1,5 @@
 //! Files with the sales that an edge holds back, one for each batch.
 //!
-//! Owns: their form and their lifetime.
-//! Does not own: the time at which a sale is sent (`held_sales`).
-//!
 //! Invariant: a file is deleted only after the producer has stored all its sales. If a crash comes in between, their ids make them count once.
 
 use crate::event::visitor::write_private;

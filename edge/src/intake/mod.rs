@@ -1,8 +1,5 @@
 //! Intake of events.
 //!
-//! Owns: the queue of requests, its limit, and the start of the producer.
-//! Does not own: batches (`batcher`), blocks, disk and delivery (`tidemark_client`), replies (`http`).
-//!
 //! Invariants:
 //! * A request is confirmed only after its events are on disk, or acknowledged by nodes. A crash does not lose them.
 //! * Accepted events that are not stored yet never take more than [`IN_FLIGHT_BYTES`], and no site takes all of these.

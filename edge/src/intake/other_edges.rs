@@ -1,8 +1,5 @@
 //! Exchange with the other edges of a site, through the nodes.
 //!
-//! Owns: the ids of posts that other edges have stored, and the calls that pass on these ids and the readers of midnight.
-//! Does not own: the log between the edges (nodes), retries at this edge (`post::retries`), the readers (`event::visitor`).
-//!
 //! Invariants:
 //! * An id is published only after its post is stored, so no event is lost to it.
 //! * No post waits for the exchange. Without a node, each edge counts as if it were alone.

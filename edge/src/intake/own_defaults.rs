@@ -1,6 +1,6 @@
 //! Default dimensions that are the user's own, as nodes told them last.
 //!
-//! Owns: their file. An edge that starts while no node answers has no schema, and must still leave them empty.
+//! The edge keeps them in a file: if it starts while no node answers, it has no schema, and must still leave these dimensions empty.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};

@@ -1,7 +1,6 @@
 //! Shares of sites in a spool that fills while no node acknowledges events.
 //!
-//! Owns: finding the site that must leave the last tenth to the others.
-//! Does not own: sites over their quota at the nodes (`tidemark_client`), the refusal (`rules`).
+//! The site that fills the spool must leave the last tenth to the other sites.
 //!
 //! Invariant: a site has the whole spool as long as no other one has sent events.
 

@@ -1,6 +1,6 @@
 //! Requests that wait until their events are stored.
 //!
-//! Owns: their replies and time limits. A batch has one timer, which is that of its oldest unanswered request.
+//! A batch has one timer, which is that of its oldest unanswered request.
 //!
 //! Invariant: the outcome of a request is recorded for its retries, even if the request was answered before.
 

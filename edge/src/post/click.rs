@@ -1,8 +1,5 @@
 //! Clicks on links, which the tracker reports with `data-links`.
 //!
-//! Owns: the links that count as a download or as outbound.
-//! Does not own: the hosts of a site (`sites`).
-//!
 //! A click arrives as an `engage` event without values, and stays one if its link leads to a page of the site.
 
 use super::PostedEvent;

@@ -1,7 +1,4 @@
 //! Posts from translated and cached copies of a site.
-//!
-//! Owns: the fields of a post that can have the address of a copy.
-//! Does not own: the services that make copies (`tidemark_model::data::enrich::copies`), their right to post (`sites`).
 
 use super::Post;
 use crate::sites::Sites;

@@ -1,8 +1,5 @@
 //! Formats of a post.
 //!
-//! Owns: the fields of an event that only an edge knows, and the query string of `GET /t.gif`.
-//! Does not own: reading JSON (`tidemark_model::data::post`), building events (`event`), checks of senders (`http`).
-//!
 //! Browsers add `"referrer"`, `"status"`, `"markup"`, `"click"` and the fields of `trail` to an event, servers `"userAgent"`, `"address"` and the text of a
 //! `"visit"`. Unknown fields are ignored, so that a tracker and its edge can be replaced in any order.
 

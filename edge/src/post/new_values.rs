@@ -1,7 +1,5 @@
 //! Limit on the new values of a dimension that one address brings to a site.
 //!
-//! Owns: the values that each site has had in the current window, and their number by address and dimension.
-//!
 //! A value beyond the limit becomes `(other)`, and its event counts. Known values are free, so readers who share an address with a flood keep theirs.
 
 use crate::api::address;

@@ -1,8 +1,5 @@
 //! Result of a post: the events that count, and the reasons for the others.
 //!
-//! Owns: judging the elements of a post, and the parts of a reply that tell the result.
-//! Does not own: building an event (`event`), storing the events (`http`, `intake`).
-//!
 //! Invariant: the result is a function of the post, its context and the schema. So a retry with the first context gets the first reply,
 //! apart from the names that `new_values` adds, and from the visit.
 

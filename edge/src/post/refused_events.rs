@@ -1,8 +1,5 @@
 //! Choice of the refused events and posts that this edge copies.
 //!
-//! Owns: the choice, and the identity of the copies.
-//! Does not own: the copies (`tidemark_refused`), the replies to senders (`refusal`).
-//!
 //! Nodes copy the events that they refuse themselves, such as late ones.
 
 use crate::api::refusal::RefusalReason;

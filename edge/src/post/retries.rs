@@ -1,8 +1,5 @@
 //! Retries of posts, which count once.
 //!
-//! Owns: recognising a retry, and the outcome of the first attempt.
-//! Does not own: the memory (`tidemark_model::data::post::recent`), the choice of ids, which clients make.
-//!
 //! A post with an id is remembered in any case, because a browser may lose the reply. A post without one is recognised by its content, and
 //! only if its sender got no answer: a disk may take longer than the time limit of a request, and store the events a moment later.
 //!

@@ -1,7 +1,7 @@
 //! Reads a well-formed post in one pass, and borrows its texts.
 //!
-//! Owns: posts in valid JSON that have only known fields with their documented types, as the tracker sends them.
-//! Does not own: repairs, conversions and messages. The lenient reader (`post`) gets every body that this one declines.
+//! This reader accepts valid JSON that has only known fields with their documented types, as the tracker sends it. The lenient reader (`post`) gets every other
+//! body.
 //!
 //! Nearly all posts have this form. The lenient reader passes over a body several times, and copies each name and text.
 //!

@@ -1,7 +1,6 @@
 //! Fields by which the tracker tells the way of a reader.
 //!
-//! Owns: their JSON. A field of another form is from a sender that has its own use for the name.
-//! Does not own: their meaning (`visits`), writing them (`tracker/visit.js`).
+//! A field of another form comes from a sender that has its own use for the name.
 
 use super::{PostedEvent, posted};
 use serde::Deserialize;

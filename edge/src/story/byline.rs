@@ -1,6 +1,6 @@
 //! The people in a byline that has more than names: `View all posts by Ann Lee`, `Ann Lee y Bo Chen, 12 March 2024`.
 //!
-//! Does not own: the normal form of a plain byline (`names::authors`), on which filters for stored values rely.
+//! Filters for stored values rely on the normal form of a plain byline, which `names::authors` defines.
 
 use super::is_among;
 use tidemark_model::data::list::{MAX_GROUPED_ITEMS, is_full_name};

@@ -1,6 +1,4 @@
 //! Dates that need their page to be read: `03/04/2024`, a date among other words, and the date in a permalink.
-//!
-//! Does not own: times with one reading (`Publication`), the choice among a page's times (`markup`).
 
 use super::is_among;
 use tidemark_model::data::story::date::Publication;

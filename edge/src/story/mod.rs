@@ -1,7 +1,6 @@
 //! Headline, authors, section, tags and time of publication of a page.
 //!
-//! Owns: these dimensions of an event, from the markup that the tracker has collected. Those that a sender gives stay as they are.
-//! Does not own: the order of sources (`markup`), normal forms (`tidemark_model::data::story`), collecting (`tracker/markup.js`).
+//! These dimensions come from the markup that the tracker has collected. A dimension that a sender gives stays as it is.
 //!
 //! Markup never costs an event: whatever is unreadable counts as absent.
 

@@ -1,6 +1,4 @@
 //! Things of schema.org, from JSON-LD or microdata.
-//!
-//! Owns: reading them leniently, and telling the page's own story from those that it lists.
 
 use serde_json::Value;
 use std::cell::Cell;

@@ -1,7 +1,4 @@
 //! Parts that several formats share.
-//!
-//! Owns: reading JSON and forms, properties as dimensions, addresses of pages, and amounts of money.
-//! Does not own: names of fields (the modules of the formats).
 
 use crate::post::PostedEvent;
 use serde_json::{Map, Value};

@@ -1,8 +1,5 @@
 //! Requests of other products' trackers.
 //!
-//! Owns: the table of formats, and one handler for all of them.
-//! Does not own: reading a format (its module), building and storing events (`event`, `intake`).
-//!
 //! A site changes the address in its tracker, and nothing else. The edge knows the site by its host name, because the ids that products give to
 //! sites mean nothing here.
 

@@ -1,8 +1,5 @@
 //! Sales whose credit may improve within seconds.
 //!
-//! Owns: the sales that wait, and for how long.
-//! Does not own: the signs of a missing page (`tidemark_model::data::visits`), keeping the sales (`intake::held_sales`).
-//!
 //! A counted event never changes, and the first copy of an order counts. So waiting is the only way to a better credit.
 
 use crate::post::ids::ASSIGNED;

@@ -1,8 +1,5 @@
 //! Visits of the edge's visitors.
 //!
-//! Owns: recent visits, the marks of a post's events, and the visit in the reply.
-//! Does not own: the rules of visits (`tidemark_model::data::visits`).
-//!
 //! A crash and a second edge start a new visit for a visitor who is in the middle of one, unless the device carries it.
 
 pub(crate) mod budget;

@@ -1,7 +1,4 @@
-//! Memory that a clean stop hands to the next start: visits, the readers of midnight, and the ids of posts.
-//!
-//! Owns: the file.
-//! Does not own: the form of each part (its owner).
+//! File in which a clean stop hands its memory to the next start: visits, the readers of midnight, and the ids of posts.
 //!
 //! Invariant: the file exists only while no edge runs. So a crash never brings back an old state, and a running edge deletes salts in time.
 

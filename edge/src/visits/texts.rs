@@ -1,8 +1,5 @@
 //! Visits as texts, for devices and for the servers of shops.
 //!
-//! Owns: their form, and their key.
-//! Does not own: their content (`tidemark_model::data::visits::CarriedVisit`).
-//!
 //! A visit that a device has told goes back as it is. A visit from memory is encrypted, because it may be that of another person at the same
 //! address. A forged text can do no more than a forged event.
 //!

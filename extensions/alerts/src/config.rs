@@ -1,7 +1,4 @@
 //! Settings of alerts.
-//!
-//! Owns: the settings, and the conditions that they must meet.
-//! Does not own: the configuration file (`tidemark`), the form of addresses (`delivery`, `email`).
 
 use crate::detection::quiet_hours::QuietHours;
 use crate::detection::summary::SummaryInterval;

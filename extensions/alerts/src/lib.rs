@@ -1,9 +1,6 @@
 //! Alerts and summaries: messages about the views of a site, to Slack, webhooks and mailboxes. Also the list of most read pages
 //! for the site's readers, which shares headlines and links with summaries.
 //!
-//! Owns: the decision that views are unusual ([`detection`], without I/O), messages, their delivery, `/v1/alerts`, and the lists.
-//! Does not own: answers (`tidemark-coordinator`).
-//!
 //! ```text
 //! query --answers--> views --> detector --> outbox --> message --> delivery --> webhook, Slack, e-mail
 //!                      '-----> summary --------------'

@@ -1,7 +1,4 @@
 //! `GET /v1/alerts?site=...`: the alerts of this coordinator, and their recent incidents.
-//!
-//! Owns: the part that a caller may see, the order, the limit, and the JSON.
-//! Does not own: the records (`status`).
 
 use crate::delivery::message::incident_json;
 use crate::detection::detector::Readiness;

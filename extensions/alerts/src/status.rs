@@ -1,7 +1,4 @@
-//! Current state and recent incidents of an alert.
-//!
-//! Owns: the record that the task of an alert writes and `GET /v1/alerts` reads, and its limit.
-//! Does not own: decisions (`detection`), rights and JSON (`route`).
+//! Record of the current state and the recent incidents of an alert, which its task writes and `GET /v1/alerts` reads.
 //!
 //! Invariant: the record has no destination, so no reply can show a webhook or a mailbox.
 

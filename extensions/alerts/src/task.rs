@@ -1,7 +1,4 @@
 //! Background task of one alert.
-//!
-//! Owns: the times at which views are read, and the way of incidents and summaries to the destinations.
-//! Does not own: reading (`views`), decisions (`detection`), messages (`message`, `summary`), delivery (`delivery`).
 
 use crate::config::AlertConfig;
 use crate::delivery::DeliveryQueue;

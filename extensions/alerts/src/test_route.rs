@@ -1,7 +1,4 @@
 //! `POST /v1/alerts/test?name=...`: sends the summary of an alert now, and reports the result of each receiver.
-//!
-//! Owns: the choice of the alert, and the reply.
-//! Does not own: the summary (`summary`), sending (`delivery`).
 
 use crate::config::AlertConfig;
 use crate::delivery;

@@ -1,7 +1,6 @@
 //! Compares Tidemark's numbers with those of another product, per day and page, or of another cluster.
 //!
-//! Owns: reading exports, the queries for the same days, the causes of differences, the report as JSON and CSV, and the route `/v1/compare`.
-//! Does not own: files and connections. The caller answers the queries (see [`Coordinator`]).
+//! The crate opens no files or connections. The caller answers the queries (see `Coordinator`).
 //!
 //! ```text
 //! export.rs ──> rows of the other product ──┐

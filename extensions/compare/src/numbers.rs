@@ -1,8 +1,5 @@
 //! Tidemark's numbers for the days of an export.
 //!
-//! Owns: the queries, the choice of the time zone, and the limit on rows.
-//! Does not own: answering the queries ([`Coordinator`]).
-//!
 //! Other products count days in the time zone of their account. `zone` finds it.
 
 use crate::export::{Date, Export};

@@ -1,8 +1,5 @@
 //! Pages under all their spellings.
 //!
-//! Owns: the rules by which two addresses are one page.
-//! Does not own: the canonical form of URLs (`tidemark_model::data::canonical`), which comes first.
-//!
 //! Beyond the canonical form, two addresses are one page if they differ only in letter case, a slash at the end, the name of an index file,
 //! `http` and `https`, or `www.`.
 

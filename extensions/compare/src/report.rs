@@ -1,7 +1,4 @@
 //! Comparisons as JSON and CSV, and the texts of causes.
-//!
-//! Owns: the fields, shared by the command and the coordinator.
-//! Does not own: tables for the terminal.
 
 use crate::comparison::{Cause, CauseKind, Comparison, Counts, PageDay};
 use crate::export::Export;

@@ -1,7 +1,4 @@
 //! `POST /v1/compare?site=...`: compares the export of another product, which is the body, with the site's numbers.
-//!
-//! Owns: the parameters, and limits on the number, size and duration of comparisons.
-//! Does not own: reading exports, the comparison and its JSON.
 
 mod import;
 

@@ -1,8 +1,5 @@
 //! Time zone of an export's days.
 //!
-//! Owns: the choice of the zone whose days fit the exported ones.
-//! Does not own: the queries for days and hours (`numbers`).
-//!
 //! Exports do not name the time zone of their days. If the site's views per day differ from the exported ones, and those of another zone do
 //! not, the export has days of that zone.
 

@@ -1,8 +1,5 @@
 //! Batches of events for one call of a service.
 //!
-//! Owns: collecting the next events of a segment that pass the filter, within the limits of the service; or counting equal ones.
-//! Does not own: encoding an event (`destination`), sending a batch (`exporter`).
-//!
 //! Invariant: a batch depends on its first position, the segment, the configuration and the limits only. So a repetition is equal.
 
 use crate::destination::Destination;

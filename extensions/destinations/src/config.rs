@@ -1,7 +1,4 @@
 //! Configuration of destinations.
-//!
-//! Owns: the settings in the table `[destinations.NAME]`, and errors that name the setting.
-//! Does not own: the configuration file (the program), the protocols (`webhook`, `file`).
 
 use crate::destination::Destination;
 use crate::event::{ArchivedEvent, EventId};

@@ -1,7 +1,4 @@
 //! Destination: the interface of each kind of service.
-//!
-//! Owns: the interface, and errors sorted by the next step.
-//! Does not own: retries, cursors and batches (`exporter`, `batch`).
 
 use crate::batch::{Batch, BatchLimits};
 use crate::event::ArchivedEvent;

@@ -1,7 +1,4 @@
 //! Archived events.
-//!
-//! Owns: reading the fields of an event as text.
-//! Does not own: ids of events (`tidemark_model`), reading the archive (`segment_events`), the form in which a service gets the event.
 
 use serde_json::Value;
 use std::borrow::Cow;

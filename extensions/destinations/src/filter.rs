@@ -1,7 +1,4 @@
 //! Filters: the events that a destination gets.
-//!
-//! Owns: filters in the syntax of queries, with the kind of event as a further field.
-//! Does not own: the syntax and meaning of a condition (`tidemark_model::query`).
 
 use crate::event::{ArchivedEvent, Field};
 use tidemark_model::data::canonical::KeepParams;

@@ -1,9 +1,5 @@
 //! Destinations: exports committed events to other services, and consumes events from Kafka.
 //!
-//! Owns: the configuration of destinations, filters, mappings, batches, the protocol of each service, and retries.
-//! Does not own: the archive of events and the cursors (`tidemark-history`), and the choice of the node that exports a segment
-//! (`tidemark-node`).
-//!
 //! The source is the archive of raw events, so the backlog of a slow destination takes no memory and no other disk. Each event arrives at
 //! least once, and each time with the same id.
 //!

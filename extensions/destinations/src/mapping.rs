@@ -1,7 +1,4 @@
 //! Mappings: the fields of an event in JSON.
-//!
-//! Owns: the default fields, and the names that a configuration gives them.
-//! Does not own: the objects around events, which differ from service to service.
 
 use crate::event::{ArchivedEvent, Field, text};
 use crate::filter::unknown;

@@ -1,6 +1,4 @@
 //! Secrets of destinations.
-//!
-//! Owns: reading a secret from a file or an environment variable, and keeping it out of logs.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,7 +1,6 @@
 //! Events of a raw segment.
 //!
-//! Owns: reading a segment of the archive as single events with their ids. No other file here knows the format of the archive.
-//! Does not own: the segments that are due (`exporter`).
+//! No other file of this crate knows the format of the archive.
 //!
 //! A position is the number of events before it, in the order of the segment. It does not depend on filters.
 

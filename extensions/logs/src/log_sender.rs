@@ -1,7 +1,4 @@
 //! Sends the events of a log, with the marks of their visits.
-//!
-//! Owns: the producers of both, and the size of a batch.
-//! Does not own: finding visits (`visits`), delivery and retries (`tidemark-client`).
 
 use crate::import::ChunkBatches;
 use crate::visits::LogVisits;

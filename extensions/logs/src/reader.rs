@@ -1,8 +1,6 @@
 //! Reads log files line by line, and finds the newest time in a log.
 //!
-//! Owns: plain files and files compressed with gzip, zstd, bzip2 or xz, the limit on a line's length, and the shift of a whole log to the
-//! present.
-//! Does not own: parsing lines (`log`), and the current time (an argument).
+//! A file may be plain, or compressed with gzip, zstd, bzip2 or xz.
 //!
 //! Invariant: of a line of any length, at most [`MAX_LINE_BYTES`] and one more byte are held in memory.
 

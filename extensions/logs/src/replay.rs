@@ -1,7 +1,4 @@
 //! Replays an access log into a running cluster.
-//!
-//! Owns: pacing, shifting times, and the report of all lines.
-//! Does not own: parsing lines (`reader`, `log`), their visits (`visits`), sending (`log_sender`).
 
 use crate::log::{LineParser, LogFormat, LogHosts, ParseOptions};
 use crate::log_sender::{BATCH_EVENTS, LogSender};

@@ -1,6 +1,4 @@
 //! Counts the lines of a log by outcome.
-//!
-//! Owns: the line counts in reports of replays and imports. Does not own: the outcome of events (`tidemark_client::Totals`).
 
 use crate::log::{LineFault, LogEvent};
 use std::collections::{BTreeMap, BTreeSet};

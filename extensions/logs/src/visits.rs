@@ -1,7 +1,4 @@
 //! Visits of the lines of a log.
-//!
-//! Owns: the order in which lines continue their visits, and the memory for visits.
-//! Does not own: the rules of visits (`tidemark_model::data::visits`), sending events (`log_sender`).
 
 use tidemark_model::data::visits::VisitTracker;
 use tidemark_proto::v1;

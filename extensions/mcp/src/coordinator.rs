@@ -1,7 +1,4 @@
 //! Requests to a coordinator.
-//!
-//! Owns: the caller's token and rights, the limit on the size of replies, and errors of connections.
-//! Does not own: the content of requests and replies (`tools`), the time limit of a call (`server`).
 
 use crate::error::ToolError;
 use axum::http::HeaderMap;

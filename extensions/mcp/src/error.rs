@@ -1,7 +1,4 @@
 //! Errors of tools.
-//!
-//! Owns: their text, with the field and the remedy.
-//! Does not own: errors of the protocol (`rmcp`).
 
 use serde::Deserialize;
 use std::fmt;

@@ -1,8 +1,5 @@
 //! Transport on HTTP, for any number of assistants.
 //!
-//! Owns: the routes, the token of each request, the accepted hosts and origins, and the limits of the port.
-//! Does not own: the requests (`server`), the rule that addresses beyond loopback need TLS and tokens (the program).
-//!
 //! There are no sessions: each request stands alone with its own token, and any process can answer it.
 
 use crate::coordinator::CoordinatorClient;

@@ -1,8 +1,5 @@
 //! Numbers and alerts for assistants, over the Model Context Protocol.
 //!
-//! Owns: the tools, the words for the quality of their results, and both transports.
-//! Does not own: the protocol (`rmcp`), queries and rights (a coordinator, through its public API).
-//!
 //! ```text
 //! stdio --.                                                  .-- HTTP --.
 //!          server --> tools --> coordinator (with the token)              coordinator of the cluster

@@ -1,8 +1,5 @@
 //! Results of tools.
 //!
-//! Owns: the form that all results share, and the limits on their size.
-//! Does not own: the notes and data of each tool (`tools`).
-//!
 //! Some clients show a model only the text of a result, and others only its structured content. So both begin with the notes.
 
 use rmcp::model::{CallToolResult, ContentBlock, JsonObject};

@@ -1,7 +1,4 @@
 //! Handler of the protocol's requests.
-//!
-//! Owns: the instructions for models, the token of a call, and the limits on the number and duration of calls.
-//! Does not own: the tools (`tools`), the transports (`stdio`, `http`).
 
 use crate::coordinator::CoordinatorClient;
 use crate::error::ToolError;

@@ -1,7 +1,4 @@
 //! Transport on standard input and output, for an assistant that starts the program itself.
-//!
-//! Owns: the lifetime of the one connection.
-//! Does not own: the requests (`server`).
 
 use crate::coordinator::CoordinatorClient;
 use crate::server::{McpServer, TokenSource};

@@ -1,7 +1,4 @@
 //! List of the tools.
-//!
-//! Owns: their names, and the way from a call to its tool.
-//! Does not own: their descriptions (`definitions`), their results (a module each).
 
 mod alerts;
 mod definitions;

@@ -1,7 +1,6 @@
 //! Authentication of requests without a token.
 //!
-//! Owns: the validity of a session, its beginning, renewal and end, and the order of credentials: a valid cookie, then the proxy's header.
-//! Does not own: the routes (`routes`), the calls to the provider (`provider`).
+//! A valid cookie takes precedence over the header of a proxy.
 
 use crate::config::{SessionKey, SignInConfig};
 use crate::cookies::{Attributes, CookieError, Cookies};

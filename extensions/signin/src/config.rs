@@ -1,7 +1,4 @@
 //! Settings of sign-in.
-//!
-//! Owns: their types, their defaults, and the valid addresses of a provider and of the dashboard.
-//! Does not own: flags, and the rules between them (`cli`).
 
 use crate::groups::Group;
 use crate::proxy::ProxyConfig;

@@ -1,8 +1,5 @@
 //! Encrypted cookies.
 //!
-//! Owns: their names, attributes and encryption.
-//! Does not own: their contents (`session`, `routes::oidc`).
-//!
 //! A cookie has no `Path`. So the browser limits it to the folder of the route that sets it, which is that of the dashboard, below any path
 //! of a proxy. Cookies ignore ports, so the names depend on the key: two clusters on one host do not replace each other's.
 

@@ -1,8 +1,5 @@
 //! Table of groups.
 //!
-//! Owns: the permissions that follow from the groups of a person.
-//! Does not own: the groups of a person (`provider`, `proxy`).
-//!
 //! Invariant: a person sees single events of a site only if one group has both the site and `events`.
 
 use serde::{Deserialize, Serialize};

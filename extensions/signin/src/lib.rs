@@ -1,9 +1,5 @@
 //! Sessions of people: by token, OpenID Connect, or the header of a proxy.
 //!
-//! Owns: the cookie of a session, the routes that begin and end one, the permissions of groups, and the refusal of requests that pages of
-//! other origins make.
-//! Does not own: tokens and the check of permissions (`tidemark_server::access`), the texts for people (the dashboard).
-//!
 //! ```text
 //! POST /session (a token) -------------+
 //!                                      +--> cookie --+

@@ -1,7 +1,6 @@
 //! Sessions that have made requests to this coordinator.
 //!
-//! Owns: ending their streams when they expire or sign out.
-//! Does not own: the validity of a cookie (`authenticator`). A session that is missing here is valid.
+//! Their streams end when they expire or sign out. A session that is missing here is valid.
 
 use crate::session::SessionId;
 use std::collections::HashMap;

@@ -1,8 +1,5 @@
 //! Protection against cross-site request forgery.
 //!
-//! Owns: the decision if a request may use the cookie or the proxy's header that came with it.
-//! Does not own: the refusal (`authenticator`, `routes`).
-//!
 //! `SameSite` is not enough: it trusts other subdomains and ports, and the cookie of a proxy is not ours.
 
 use axum::http::Method;

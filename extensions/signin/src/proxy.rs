@@ -1,7 +1,4 @@
 //! Headers of a proxy that signs people in.
-//!
-//! Owns: the peers that may send them, and their form.
-//! Does not own: the permissions of groups (`groups`).
 
 pub use axum::http::HeaderName;
 

@@ -1,7 +1,6 @@
 //! Content of a session's cookie.
 //!
-//! Owns: its fields. Their order is the format: a change signs everyone out.
-//! Does not own: its encryption (`cookies`), its validity (`authenticator`).
+//! The order of the fields is the format: a change signs everyone out.
 
 use crate::groups::GroupKey;
 use serde::{Deserialize, Serialize};

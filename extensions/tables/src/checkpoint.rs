@@ -1,8 +1,5 @@
 //! Checkpoints: the state of a table as a Parquet file, which readers use instead of all earlier versions.
 //!
-//! Owns: the format.
-//! Does not own: the moment of writing one, and its place (`log`).
-//!
 //! A row is one action: the protocol, the metadata, a file, or a removed file. Each is a group of columns, and the other groups are NULL.
 
 use crate::log::{DeltaState, schema_string};

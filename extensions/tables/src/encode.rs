@@ -1,7 +1,4 @@
 //! Reads segments of history, and encodes them as the files of Delta tables.
-//!
-//! Owns: merging the rows of hot URLs, and the receipts of a source.
-//! Does not own: the columns (`file`), choosing and reading segments (`tidemark_history::jobs::publish`).
 
 use crate::file::{DeltaFile, EventsWriter, write_receipts, write_rows};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,5 @@
 //! Writes files of tables for other engines.
 //!
-//! Owns: the columns of the tables, with types that every engine has: signed integers, texts, bytes, and times in microseconds.
-//! Does not own: merging the rows (`encode`), the tables' logs (`log`).
-//!
 //! [`Layout`](tidemark_history::format::rows::layout) describes the segments, which have more exact types and sketches of their own.
 
 use crate::hll;

@@ -1,8 +1,5 @@
 //! Sets of visitors in the binary form of Apache DataSketches (HLL), which other engines merge.
 //!
-//! Owns: the conversion of [`Unique`] to this form.
-//! Does not own: the numbers in answers (`Unique::count`).
-//!
 //! Source: the class `PreambleUtil` of Apache DataSketches' package `hll`, which documents the layout. A coupon has the number of a register in
 //! its lower 26 bits and the value of the register above. The number has 14 bits here; the other 12 distinguish coupons of the same register.
 

@@ -1,8 +1,5 @@
 //! Tables of history for other engines, in the format of Delta Lake.
 //!
-//! Owns: the files that each table consists of, and their replacement when history changes.
-//! Does not own: the log of a table (`log`), the columns and the content of the files (`file`, `encode`).
-//!
 //! ```text
 //! commits and replacements ─> units of a day ─> Parquet files ─> next version of the table's log
 //! ```

@@ -1,8 +1,5 @@
 //! Log of a table, in the format of Delta Lake.
 //!
-//! Owns: reading the newest version, adding the next one, and checkpoints.
-//! Does not own: the files of the table, checkpoints as Parquet (`checkpoint`).
-//!
 //! Source: Delta Lake's protocol specification, `PROTOCOL.md`.
 //!
 //! Invariants:

@@ -1,7 +1,4 @@
 //! Batches of a producer, as they become due.
-//!
-//! Owns: batching by the clock, the limit on a batch, and the time at which each event was due.
-//! Does not own: sending a batch (`sender`), and its outcome (`recorder`).
 
 use super::options::WireFormat;
 use super::recorder::Recorder;

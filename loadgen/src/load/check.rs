@@ -1,8 +1,5 @@
 //! Compares the cluster's counts with the events that were sent.
 //!
-//! Owns: the queries, and the definition of a difference.
-//! Does not own: the record of sent events (`sent`).
-//!
 //! Counts must be exact: by bucket, by URL (all of them), and by each value of each dimension. Unique visitors must be within four standard
 //! errors, and percentiles within the relative error. The cluster states both errors in its answer.
 

@@ -1,7 +1,4 @@
 //! Reasons of failures in a run, with their counts.
-//!
-//! Owns: reasons as text with their counts, in bounded memory.
-//! Does not own: the definition of a failure (`sender`, `queries`), and the report (`report`).
 
 use serde::Serialize;
 use std::collections::BTreeMap;

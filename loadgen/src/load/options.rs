@@ -1,6 +1,4 @@
 //! Settings of a load test.
-//!
-//! Owns: the settings, and the check of their bounds. Does not own: running the test (`run`).
 
 use super::schedule::Schedule;
 use crate::traffic::profile::{Profile, ProfileError, seconds};

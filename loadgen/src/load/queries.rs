@@ -1,7 +1,4 @@
 //! Read load of a run: scheduled queries, and subscribers.
-//!
-//! Owns: the choice of queries, and recording their outcomes.
-//! Does not own: events (`sender`), timers (`ticks`).
 
 use super::recorder::Recorder;
 use super::run::RunError;

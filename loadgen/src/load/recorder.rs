@@ -1,7 +1,4 @@
 //! Records of a load test, written by its tasks and read by monitors.
-//!
-//! Owns: attributing outcomes to the times at which their events were due.
-//! Does not own: counters and histograms (`stats`), reasons (`failures`), the record for verification (`sent`).
 
 use super::batch::Batch;
 use super::failures::{Failures, of_block};

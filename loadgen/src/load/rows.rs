@@ -1,7 +1,4 @@
 //! Sends events as rows, which a node turns into blocks. Senders without the Rust client do the same.
-//!
-//! Owns: one stream to one node, resending unacknowledged batches, and failover to the next node.
-//! Does not own: the times at which batches are due (`batch`).
 
 use super::batch::Batch;
 use super::recorder::Recorder;

@@ -1,7 +1,4 @@
 //! Runs a load test: producers, queries and subscribers at the same time.
-//!
-//! Owns: starting them together, merging their records, and the final comparison.
-//! Does not own: the work of each task (`sender`, `queries`), and the report (`report`).
 
 use super::check::{CheckError, Verdict, check};
 use super::failures::Failures;

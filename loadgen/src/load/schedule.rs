@@ -1,7 +1,5 @@
 //! Schedule of events.
 //!
-//! Owns: the number of events that are due by a given time. Does not own: sending them (`run`).
-//!
 //! The load is open: the clock alone decides when an event is due, whether or not earlier events are acknowledged. Real visitors do not
 //! wait for each other's pages to be counted either.
 

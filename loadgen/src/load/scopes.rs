@@ -1,7 +1,6 @@
 //! Checks the token before a run, because senders retry a refusal until their time is over.
 //!
-//! Owns: one call for each scope, which changes nothing.
-//! Does not own: other failures. The run retries and reports them.
+//! The check makes one call for each scope, which changes nothing. It leaves other failures to the run, which retries and reports them.
 
 use super::options::RunOptions;
 use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Searches for the highest rate that keeps latency within a bound.
 //!
-//! Owns: the choice of the next rate. Does not own: running it.
-//!
 //! The search doubles the rate until one fails, and then bisects between the highest rate that passed and the lowest that failed.
 
 use std::time::Duration;

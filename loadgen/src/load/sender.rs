@@ -1,8 +1,5 @@
 //! Producer of a load test: sends events when they are due, and records their outcomes.
 //!
-//! Owns: the choice of a client for each batch, second copies, and waiting for outcomes.
-//! Does not own: the batches (`batch`), and their delivery (`tidemark-client`, `rows`).
-//!
 //! The load is open. If the cluster does not accept events in time, they wait here, and their latency counts from the time at which they
 //! were due. A queue anywhere, even in this program, is therefore visible in the latency.
 

@@ -1,8 +1,5 @@
 //! Record of all sent events, for verification.
 //!
-//! Owns: counts of acknowledged events, and of events with an unknown outcome.
-//! Does not own: querying the cluster (`check`).
-//!
 //! The record takes about 40 bytes for each event (a visitor's hash and an exact load time). It exists only in runs with verification.
 
 use crate::traffic::audience::Attribute;

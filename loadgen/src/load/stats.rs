@@ -1,8 +1,5 @@
 //! Measurements of a run.
 //!
-//! Owns: counters and histograms by second, and merging them.
-//! Does not own: taking the measurements (`sender`, `queries`), and the report (`report`).
-//!
 //! Latencies are kept in HDR histograms (Tene, hdrhistogram.org) of up to ten minutes, with three significant digits for the whole run and
 //! two for each part of it. Histograms are merged, percentiles never averaged.
 

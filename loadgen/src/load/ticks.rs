@@ -1,8 +1,7 @@
 //! Periodic ticks with a resolution below a millisecond.
 //!
-//! Owns: waiting until each tick is due. Tokio's timers have a resolution of one millisecond, and on average half of it would be added to
-//! every latency that counts from a due time. A system timer wakes the waiting thread directly.
-//! Does not own: the work at each tick.
+//! Tokio's timers have a resolution of one millisecond. On average, half of that would be added to every latency that counts from a due time. A system timer
+//! wakes the waiting thread directly.
 
 use std::io;
 use std::time::Duration;

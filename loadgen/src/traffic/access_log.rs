@@ -1,8 +1,6 @@
 //! Access log of a newspaper, in Combined Log Format with the request time in seconds at the end.
 //!
-//! Owns: the parts of traffic that only a web server sees: addresses, files, failed requests, odd referrers and queries, and lines out of
-//! order. They make real logs difficult.
-//! Does not own: readers, bots and their pages (`newspaper`).
+//! The log has what makes real logs difficult: addresses, files, failed requests, odd referrers and queries, and lines out of order.
 
 use super::newspaper::profile::{AGENTS, BOTS, LINKS};
 use super::newspaper::{Action, Hit, Newspaper};

@@ -1,8 +1,5 @@
 //! Readers of a site, for all profiles.
 //!
-//! Owns: the identity of new and returning readers, their user agents and load times, and their dimensions.
-//! Does not own: the content of the tables, and the choice of link and country, which may depend on the time (`views`, `newspaper`).
-//!
 //! Invariant: a returning reader always has the same user agent.
 
 use super::dimension;

@@ -1,7 +1,5 @@
 //! Generator of made-up traffic, without I/O or a clock.
 //!
-//! Owns: readers, pages, and the events and log lines of their requests. Does not own: sending them.
-//!
 //! ```text
 //! profile ────────────┐              ┌── views: independent, by number ───> events of a load test
 //!                     ├─> audience ──┤

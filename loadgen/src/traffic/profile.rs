@@ -1,7 +1,4 @@
 //! Profile of a load test's traffic.
-//!
-//! Owns: the settings, their defaults and their bounds.
-//! Does not own: the schedule (`load::schedule`), and generating events (`views`).
 
 use serde::Serialize;
 use std::time::Duration;

@@ -1,6 +1,4 @@
 //! Seeded randomness.
-//!
-//! Owns: deriving independent random numbers from one seed, and the distributions that all profiles use.
 
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};

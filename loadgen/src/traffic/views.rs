@@ -1,7 +1,6 @@
 //! Independent views of numbered pages, for load tests.
 //!
-//! Owns: the content of each view, as a function of the profile, the seed, and the view's number and time. So batches may be cut anywhere.
-//! Does not own: the settings (`profile`), and the times (`load::schedule`).
+//! Each view is a function of the profile, the seed, and the view's number and time. So batches may be cut anywhere.
 
 use super::audience::{Agent, Audience, AudienceProfile, Reader};
 use super::profile::Profile;

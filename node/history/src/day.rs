@@ -1,7 +1,4 @@
 //! UTC days.
-//!
-//! Owns: the day of a bucket, the buckets of a day, and the text of both in paths.
-//! Does not own: buckets and moments (`tidemark_model::data::time`).
 
 use std::fmt;
 use tidemark_model::data::calendar::Calendar;

@@ -1,8 +1,5 @@
 //! Requests to forget a visitor, kept in the store until all regions can have carried them out.
 //!
-//! Owns: their objects, and the age at which these are deleted.
-//! Does not own: forgetting (`forget`), pulling requests from other regions (`tidemark-node`).
-//!
 //! | object | meaning |
 //! | --- | --- |
 //! | `regions/connected` | nodes of this store exchange events with other regions |

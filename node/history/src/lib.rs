@@ -13,8 +13,8 @@
 //! | [`convert`] | brings older formats to the current one |
 //! | [`transfer`] | backups and moves |
 //!
-//! Also owns the small state beside the events: cursors of destinations, rules, the settings of owners, notes, goals, shared links, sign-outs, and what regions exchange.
-//! Does not own: the meaning of numbers (`tidemark-model`), the open buckets and the journal (`tidemark-node`).
+//! The store also has the small state beside the events: cursors of destinations, rules, the settings of owners, notes, goals, shared links, sign-outs, and the
+//! data that regions exchange.
 #![forbid(unsafe_code)]
 
 pub mod catalog;

@@ -1,8 +1,5 @@
 //! Sign-outs in the store, one object for each: `sign-outs/<sign-out>`.
 //!
-//! Owns: their paths, and listing, writing and deleting them.
-//! Does not own: their limits (`tidemark_model::cluster::sign_outs`), the cache (`tidemark-node`).
-//!
 //! The name has the whole sign-out, so one listing reads all. Like notes, the objects are ignored by garbage collection of every version.
 
 use crate::store::{Store, StoreError};

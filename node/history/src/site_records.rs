@@ -1,8 +1,5 @@
 //! Small records of sites in the store, one object for each: `notes/<site>/<id>`, `goals/<site>/<id>` and `shared-links/<id>`.
 //!
-//! Owns: their paths and ids, and reading, writing and deleting them.
-//! Does not own: limits and caches (`tidemark-node`).
-//!
 //! Invariants:
 //! * The id is a hash of the content. So writers need no agreement, retries are idempotent, and a cached record never becomes outdated.
 //!   The steps of a goal are the exception: the last writer wins, and readers fetch goals again.

@@ -1,7 +1,4 @@
 //! gRPC services of a node: `Ingest`, `Cluster` and `Admin`.
-//!
-//! Owns: translating messages to calls, results to messages, and errors to status codes, with one file per service.
-//! Does not own: the work behind the calls.
 
 mod acceptance;
 mod admin;

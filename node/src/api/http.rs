@@ -1,8 +1,6 @@
 //! Plain HTTP pages of a node, on its gRPC port.
 //!
-//! Owns: these pages, the hint for callers that need a coordinator, and the definition of readiness: the journal is counted, the node has joined and is not leaving, and its shards are
-//! up.
-//! Does not own: joining and leaving (`anti_entropy`), counting the journal (`upkeep`).
+//! A node is ready if its journal is counted, it has joined and is not leaving, and its shards are up.
 
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardHandle;

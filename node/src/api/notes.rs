@@ -1,7 +1,4 @@
 //! `NoteStore`: notes, goals, shared links and sign-outs, for coordinators.
-//!
-//! Owns: the service.
-//! Does not own: limits and caches (`site_records`, `sign_outs`), valid texts and rights (coordinators).
 
 use crate::api::sign_outs::SignOutCache;
 use crate::api::site_records::{CACHE_TTL, RecordCache, RecordRequest, RecordRules};

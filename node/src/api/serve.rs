@@ -1,7 +1,4 @@
 //! Port of a node.
-//!
-//! Owns: the services of the port as routes, its limits, and serving them.
-//! Does not own: the answers (`grpc`, `http`), connections (`tidemark_server::net::listener`).
 
 use crate::api::grpc::Services;
 use std::future;

@@ -1,8 +1,5 @@
 //! Sign-outs that coordinators exchange through this node.
 //!
-//! Owns: their copy in memory, and the times at which it is synchronized with the store.
-//! Does not own: the objects (`tidemark_history::sign_outs`), the limits (`tidemark_model::cluster::sign_outs`).
-//!
 //! Replies come from memory, so sign-outs also spread during an outage of the store. The polls of coordinators drive the retries.
 
 use parking_lot::Mutex;

@@ -1,7 +1,4 @@
 //! Notes, goals and shared links on their way to and from the store.
-//!
-//! Owns: the limits on their number, their order, and a cache that keeps polling dashboards away from the store.
-//! Does not own: the objects (`tidemark_history::site_records`), the service (`notes`).
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -1,8 +1,5 @@
 //! Serves the port of a node while it starts.
 //!
-//! Owns: answering health probes, and telling all other callers which phase the start is in.
-//! Does not own: the start (`start`), the routes of a started node (`serve`).
-//!
 //! Reading a large journal takes minutes. Without answers to its probes, an orchestrator would kill the process, again after each restart.
 
 use axum::Router;

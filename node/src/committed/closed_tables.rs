@@ -1,8 +1,5 @@
 //! Committed buckets in memory.
 //!
-//! Owns: the tables of each bucket with their blocks, the shards for which they answer, and the choice of tables to merge.
-//! Does not own: moving buckets out of shards (`hand_over`), merging (`tidemark_model::data::frame`), the time of both (`upkeep`).
-//!
 //! Invariant: commits cover every block of a table, and no block is in two tables.
 
 use std::collections::BTreeMap;

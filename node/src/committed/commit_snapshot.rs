@@ -1,8 +1,5 @@
 //! Snapshot of the known commits.
 //!
-//! Owns: looking up the coverage of a shard's bucket, in commits and their replacements.
-//! Does not own: reading commits (`tidemark-history`), the time of doing so (`history`).
-//!
 //! Nothing here waits for the store. Lookups report coverage that is not loaded, and the caller loads it.
 
 use crate::committed::closed_tables::ClosedTables;

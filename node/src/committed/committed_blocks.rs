@@ -1,7 +1,4 @@
-//! Identities of the blocks that recent commits cover, in any bucket.
-//!
-//! Owns: one set for each shard, its periods, and the compacted days whose blocks it still lacks.
-//! Does not own: the coverage of single buckets (`commit_snapshot`), reading the store (`history`).
+//! Identities of the blocks that recent commits cover in any bucket, as one set for each shard.
 //!
 //! A repetition may have other times than the first attempt, and so other buckets. Only these sets recognise it after a restart, at a new
 //! owner, and if the commit came from another region.

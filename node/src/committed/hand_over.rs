@@ -1,8 +1,5 @@
 //! Hand-over: publishes commits, and moves the buckets that they cover from the shards to closed tables.
 //!
-//! Owns: the current snapshot of commits and tables, and the one lock under which it changes.
-//! Does not own: reading commits (`history`), the fate of a shard's bucket (`shard::state::commits`), the tables (`closed_tables`).
-//!
 //! Shards change first, and then the snapshot is published. A query takes no lock at first. If a shard has changed since its snapshot, the shard says so, and
 //! the query reads the shards again while it [pauses](HandOver::pause) hand-overs.
 //!

@@ -1,9 +1,5 @@
 //! Access to history: the known commits, and the store that has them.
 //!
-//! Owns: the schedule of requests to the store, retries, and the commits that the rest of the node sees.
-//! Does not own: commits and segments (`tidemark-history`), the schedule of flushes (`flush`), selecting segments for a query
-//! (`segment_selection`).
-//!
 //! A node starts even if its store does not answer. It accepts events, keeps them in its journal, and reports in each answer that history
 //! cannot be read.
 

@@ -1,8 +1,5 @@
 //! Reads blocks of the journal for flushes.
 //!
-//! Owns: the decoded blocks that further buckets need.
-//! Does not own: choosing the blocks (`uncommitted`).
-//!
 //! A block of an import has events of many buckets. It is read and decoded once for all of them.
 
 use super::FlushError;

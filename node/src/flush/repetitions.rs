@@ -1,8 +1,5 @@
 //! Removes blocks from the journal whose committed copy has other times.
 //!
-//! Owns: finding them, and telling their shard.
-//! Does not own: repetitions that arrive after the commit (`shard::state::repetition`).
-//!
 //! Two owners can each accept one attempt of a post while the other one is away. If the times come from the receiver, the copies are in
 //! different buckets, and no commit of one bucket conflicts with the other. The copy that is committed first counts.
 

@@ -1,6 +1,6 @@
 //! Schedule of flushes.
 //!
-//! Owns: the time at which a closed bucket is flushed. Pure: times are arguments.
+//! The functions are pure: times are arguments.
 //!
 //! A bucket that closes on time is flushed at once. A closed bucket that receives more events (late ones, a backfill) is flushed once it
 //! settles: when no event has arrived for the settle time (`--settle`). Otherwise a trickle of late events would cause one commit each.

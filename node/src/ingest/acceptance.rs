@@ -1,7 +1,6 @@
 //! Rules of acceptance that this node knows: its own, those of its peers, and earlier ones.
 //!
-//! Owns: the file `acceptance-rules`, and the exchange of rules and scopes with the other nodes.
-//! Does not own: their consequences (`tidemark_model::cluster::acceptance`), applying them (`grpc::ingest`).
+//! The node keeps the rules in the file `acceptance-rules`, and exchanges them with the other nodes.
 
 use crate::config::NodeConfig;
 use crate::replication::peers::Peers;

@@ -1,8 +1,5 @@
 //! Backpressure: limits the bytes that the node accepts at a time.
 //!
-//! Owns: the budget of bytes in flight, and the memory budget.
-//! Does not own: measuring memory (`upkeep`), replying to senders (`grpc`).
-//!
 //! Mailboxes of actors are unbounded; this module bounds them. A permit is part of the message that it was issued for, so a sender that
 //! gives up does not free memory that is still in use.
 //!

@@ -1,9 +1,5 @@
 //! Quotas: limits how much of this node a single site may use.
 //!
-//! Owns: the quotas of sites, and their remaining allowances.
-//! Does not own: limits of all sites together (`admission`), measuring shards (`upkeep::memory`), rate limiting and its errors
-//! (`tidemark_model`).
-//!
 //! A batch or block is refused as a whole, so that a retry sends the same data: its identity stands for its events. A refusal consumes no
 //! allowance. Each node has quotas of its own, for data from senders. Blocks from other nodes were checked there.
 

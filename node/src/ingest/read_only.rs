@@ -1,8 +1,5 @@
 //! Makes a node read-only while it cannot write to its data disk.
 //!
-//! Owns: the decisions to become read-only, and to rejoin.
-//! Does not own: the health of the disk (`tidemark-journal`), the owners of its shards meanwhile (`tidemark_model::cluster::placement`).
-//!
 //! A block is acknowledged once all owners have it, so one owner that cannot write stops all ingestion into its shards. A read-only node
 //! owns none: others treat it as failed, although it still hands over the blocks that it can read. It returns as a joining node.
 

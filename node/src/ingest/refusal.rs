@@ -1,7 +1,4 @@
 //! Acknowledgements and refusals of blocks on the wire.
-//!
-//! Owns: translating errors to refusals, and telling the sender whether a retry helps.
-//! Does not own: the errors (`admission`, `shard`), sending acknowledgements (`grpc`).
 
 use crate::ingest::admission::AdmissionError;
 use crate::shard::ApplyError;

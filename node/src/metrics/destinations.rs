@@ -1,7 +1,4 @@
 //! Metrics of destinations.
-//!
-//! Owns: the progress of each destination, and reporting it to coordinators and `/metrics`.
-//! Does not own: exporting events (`tidemark-destinations`), judging the numbers (`tidemark-coordinator`).
 
 use super::DestinationSeries;
 use super::flow::seconds;

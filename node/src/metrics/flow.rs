@@ -1,9 +1,5 @@
 //! Metrics of the ingest pipeline, from received events to verified commits.
 //!
-//! Owns: the counters of received events and their outcomes, of flushing and of verification; and reporting them to coordinators and
-//! `/metrics`.
-//! Does not own: counts of the shards, which include blocks from other nodes (`metrics`); judging the numbers (`tidemark-coordinator`).
-//!
 //! Reports to coordinators count from the node's start.
 
 use super::destinations::DestinationMeter;

@@ -1,7 +1,6 @@
 //! Faults of a node within the last hour.
 //!
-//! Owns: one sample of the node's totals per minute, and the difference to the sample of an hour ago. Pure.
-//! Does not own: judging the faults (`tidemark-coordinator`).
+//! The node samples its totals once per minute, and subtracts the sample of an hour ago. The functions are pure.
 //!
 //! The node keeps this history, so that a coordinator that has just started judges like one that has run for days.
 

@@ -1,7 +1,4 @@
 //! Metrics of a node.
-//!
-//! Owns: the handles of a node's metrics, and the updates that change several of them.
-//! Does not own: their names (`table`), the registry, which the caller passes in.
 
 mod destinations;
 mod flow;

@@ -1,7 +1,6 @@
 //! Answers the queries of one call together.
 //!
-//! Owns: the order of the steps that they share, and that no query fails because of another.
-//! Does not own: their snapshot (`watermark`), their reads (`shared_reads`), the plan of each (`query`, `live`).
+//! No query fails because of another.
 
 use super::cursor::Tick;
 use super::cursor::watermark::{SnapshotName, Watermark};

@@ -1,8 +1,5 @@
 //! Notifies coordinators of new data.
 //!
-//! Owns: collecting the changed sites of all shards, and sending them to all subscribers.
-//! Does not own: the changes themselves: subscribers query them (`query`).
-//!
 //! Counting a block takes no lock and sends no message here. It writes to memory once, and twice for the first block of a site since the
 //! last notification. Without subscribers it costs nothing.
 

@@ -1,7 +1,4 @@
 //! Merges the pieces of an answer day by day.
-//!
-//! Owns: truncating rows as soon as a day is complete, and stopping as soon as there are too many.
-//! Does not own: reading the pieces (`read`).
 
 use super::QueryRefused;
 use super::pass::ReadPass;

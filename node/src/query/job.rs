@@ -1,8 +1,5 @@
 //! The permit, memory and threads of each query on this node.
 //!
-//! Owns: the budgets with their shares by site, stopping a query's work, and the reason for that.
-//! Does not own: counting bytes (`tidemark_model::data::allowance`), the order of computations (`tidemark_server::work::lanes`).
-//!
 //! Invariants:
 //! * A job keeps its permit and its memory until its last computation has ended.
 //! * No result of a stopped computation leaves [`Job::run`].

@@ -1,8 +1,5 @@
 //! Reads the events that the node has itself: in shards, closed tables and the journal.
 //!
-//! Owns: taking views of all shards that agree with one state of the commits.
-//! Does not own: the view of one shard (`crate::shard`), the order of sources and their merge (`read`).
-//!
 //! Open buckets keep changing, so each view is taken just before its open buckets are scanned. Closed and committed ones are scanned afterwards.
 
 use super::job::Job;

@@ -1,8 +1,5 @@
 //! Answers this node's part of a query.
 //!
-//! Owns: running the plan of a query.
-//! Does not own: its budgets (`job`), the meaning of a query (`tidemark_model`), other nodes (`tidemark-coordinator`), decoding files (`tidemark-history`).
-//!
 //! ```text
 //! answer --> snapshot --> plan --> run: each attempt until one succeeds --> one or two passes over the sources
 //! call.rs                 plan.rs                                           read.rs

@@ -1,7 +1,4 @@
 //! The passes of a query, and the scan that each stands for.
-//!
-//! Owns: scanning frames and views of shards for a pass, on one thread.
-//! Does not own: the choice of passes (`plan`), their sources (`read`, `memory`).
 
 use super::query_context::QueryContext;
 use crate::shard::ShardView;

@@ -1,8 +1,5 @@
 //! Plan of a query on one node: its sources, its passes, and the fallbacks. Pure.
 //!
-//! Owns: the choice and the order of strategies.
-//! Does not own: selecting files (`segment_selection`), running a plan (`query`), scanning (`pass`).
-//!
 //! All strategies give the same answer. The cheap ones drop rows early, and fail if they cannot prove that no dropped row is among the first.
 //! So a plan lists several, and the first one that succeeds answers.
 

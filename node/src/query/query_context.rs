@@ -1,7 +1,4 @@
 //! Inputs of a query that a node hands to each shard.
-//!
-//! Owns: the query with the commits and days that its answer is based on.
-//! Does not own: the passes (`plan`), scanning and merging (`read`).
 
 use super::cursor::watermark::Watermark;
 use super::job::Job;

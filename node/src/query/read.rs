@@ -1,8 +1,4 @@
 //! One pass over the sources of a query.
-//!
-//! Owns: the list of sources, in which each block occurs once; scanning them; and starting again if commits change meanwhile.
-//! Does not own: the choice of passes (`plan`) and files (`segment_selection`), views of shards (`memory`), decoding files
-//! (`tidemark-history`), merging (`day_merger`).
 
 mod cold;
 

@@ -1,7 +1,6 @@
 //! Selects the segments that a query reads.
 //!
-//! Owns: the choice between commits, tables, cold tables and rows, and reporting missing data. Pure.
-//! Does not own: whether daily rows fit the steps of a query (`day_fit`), reading segments (`tidemark-history`), scanning them (`query`).
+//! The functions are pure.
 
 mod day_fit;
 pub(super) mod unrecorded;

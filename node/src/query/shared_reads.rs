@@ -1,8 +1,5 @@
 //! Reads each file once for all queries of a call.
 //!
-//! Owns: gathering the requests for a file, and handing out their rows.
-//! Does not own: the requests (`read`), fetching, decoding and caching (`tidemark-history`).
-//!
 //! Each pass announces its files, and waits until the other queries have announced those of their first pass. The second pass of a ranking waits
 //! for the other rankings in the same way. The first one to reach a file then reads it for all. Sharing only saves work: a query that gets no
 //! rows here reads the file itself, within its own budget.

@@ -1,9 +1,5 @@
 //! Finds single events on this node.
 //!
-//! Owns: searching the journal and the raw segments bucket by bucket, the newest first, until there are enough events or the time is over.
-//! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format of segments (`tidemark-history`), events that
-//! arrive (`arrivals`), destinations (`exported`).
-//!
 //! An event has the same id in journal and archive, so an event that is in both is found once. The journal is listed before the commits are
 //! read: a block that leaves the journal meanwhile is in one of them.
 

@@ -1,7 +1,4 @@
 //! Changes of the sites that are bound to regions.
-//!
-//! Owns: recording the bindings of this node in the store, and the gaps of answers that follow from earlier ones.
-//! Does not own: the rules (`tidemark_model::cluster::binding_log`), the objects (`tidemark_history::regions::bindings`).
 
 use super::{ALL_TIMES, Exchange, ExchangeError, OtherRegion, POLL_EVERY};
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Compares the commits of another region with those of this one.
-//!
-//! Owns: finding the blocks of a bucket that are committed there, and neither committed nor journaled here.
-//! Does not own: the buckets that are due (`progress`), pulling the blocks (`import`).
 
 use super::progress::Comparison;
 use super::wire::{digest, malformed, read_bucket, read_coverage, within, write_bucket};

@@ -1,8 +1,5 @@
 //! Carries out `tidemark forget` in all regions.
 //!
-//! Owns: pulling the requests of other regions, and the times at which a request runs.
-//! Does not own: the requests in the store (`tidemark_history::erasures`), forgetting (`tidemark_history::jobs::forget`).
-//!
 //! A request of another region runs when it arrives. Events of the visitor may still be uncommitted, or on their way between regions. So
 //! each region runs every request again, once it has been in step with all others for as long as a commit takes.
 

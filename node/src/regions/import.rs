@@ -1,8 +1,5 @@
 //! Pulls committed blocks of another region into commits of this one.
 //!
-//! Owns: the shards that this node imports, the size of their tables, and committing these.
-//! Does not own: finding the blocks (`comparison`), the tables (`tidemark_history::regions::parts`).
-//!
 //! Invariant: as for a flush, no two commits of a bucket cover the same block. A table is dropped if another commit got one of its blocks
 //! first, and the next comparison finds the rest.
 

@@ -1,8 +1,5 @@
 //! Follows the journals of another region.
 //!
-//! Owns: choosing one node there for each own shard, the cursor into its journal, and counting the blocks that this node lacks.
-//! Does not own: blocks that have left these journals (`comparison`, `import`), the consequences for answers (`progress`).
-//!
 //! All owners of a shard list its blocks, so that each can show that it has them. The first owner pulls them, and writes them to all
 //! owners. The others pull only blocks that do not arrive.
 

@@ -1,8 +1,5 @@
 //! Exchange of events with the clusters of other regions.
 //!
-//! Owns: the tasks that pull what this region lacks, and the gaps of answers that follow from their progress.
-//! Does not own: the nodes of other regions (`tidemark_server::regions`), stored data (`tidemark_history::regions`).
-//!
 //! ```text
 //! other region                             this node
 //!

@@ -1,7 +1,4 @@
 //! Copies the old days of another region as files.
-//!
-//! Owns: pulling the files, and resuming an interrupted one.
-//! Does not own: the choice of the days, and their records (`tidemark_history::regions::old_days`).
 
 use super::wire::{malformed, within};
 use super::{Exchange, ExchangeError, OtherRegion, POLL_EVERY, TRANSFER_WITHIN};

@@ -1,8 +1,7 @@
 //! Progress of a node with the events of another region. Pure: times are arguments.
 //!
-//! Owns: the rule for answers: **a shard has all events that the other region acknowledged before a moment, if its journal was listed and
-//! pulled at that moment, and no commit that was listed afterwards has a block that the shard lacks.**
-//! Does not own: the calls that establish this (`journals`, `comparison`).
+//! **A shard has all events that the other region acknowledged before a moment, if its journal was listed and pulled at that moment, and no commit that was
+//! listed afterwards has a block that the shard lacks.**
 //!
 //! An acknowledged block is in the journal of every owner until a commit covers it. A node lists its journal first and its commits second,
 //! so one of both lists has the block.

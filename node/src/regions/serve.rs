@@ -1,8 +1,5 @@
 //! `Regions`: answers the calls of other regions.
 //!
-//! Owns: checking the caller's region, the size of messages, and their pace.
-//! Does not own: removing bound sites from stored data (`tidemark_history::regions`).
-//!
 //! Invariant: no reply has an event of a site that is bound to another region than the caller's. Only the identities of its blocks leave.
 
 use super::comparison::{committed_blocks, newest_commit};

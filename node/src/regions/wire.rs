@@ -1,6 +1,4 @@
 //! Messages between regions.
-//!
-//! Owns: compressing blocks, the encoding of coverage by shard, and timeouts of calls.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,10 +1,5 @@
 //! Anti-entropy: owners of a shard compare their blocks, and pull the missing ones.
 //!
-//! Owns: applying each change of the view, comparing uncommitted blocks with other nodes, pulling missing blocks, inviting others to pull,
-//! and the transitions from joining to active and from leaving to left.
-//! Does not own: the order of comparisons (`tidemark_model::cluster::ownership`), failure detection (`tidemark-membership`), counting
-//! blocks (`shard`).
-//!
 //! It runs after each change of the view, and periodically. Every step is idempotent and may run on several nodes at once, or be
 //! interrupted at any point, because a block counts once.
 

@@ -1,8 +1,6 @@
 //! Reasons for which answers of this node may lack acknowledged events.
 //!
-//! Owns: the reasons, the times of events that can be missing, and the file `complete-until`, which keeps these times across restarts.
-//! Does not own: the nodes whose blocks may be missing (`tidemark_model::cluster::ownership`), the blocks that the journal lost while it
-//! was open (`unreadable`), damaged history (`query`).
+//! The times of the events that can be missing survive a restart in the file `complete-until`.
 //!
 //! A node that was away missed the events that others accepted until it was back. Their times lie between the last moment at which the node
 //! had all events and its return, apart from late events. So answers about other times stay complete.

@@ -1,7 +1,4 @@
-//! Other nodes, and blocks that are sent to them.
-//!
-//! Owns: one connection and one send queue per node.
-//! Does not own: the receivers of a block (`router`), other calls between nodes (`anti_entropy`).
+//! Other nodes, each with one connection and one queue of the blocks that are sent to it.
 //!
 //! Queues have a size limit in bytes, and each has a sender task of its own. So a slow node delays only the blocks that are sent to it.
 

@@ -1,8 +1,5 @@
 //! Replicates blocks to the owners of their shards.
 //!
-//! Owns: the owners that receive a block under the current placement, and handing blocks to the shards of this node.
-//! Does not own: waiting for the owners (`batch`), counting blocks (`shard`), connections to other nodes (`peers`).
-//!
 //! A block is forwarded as the bytes that arrived; nothing on the way decodes it. It is acknowledged when all present owners have it, so
 //! that each of them can answer for it. An owner refuses a block if it knows of another owner that the sender does not write to. Views
 //! differ for a moment when members come and go; the router sends the block again until they agree.

@@ -1,7 +1,6 @@
 //! Owners of all shards, as this node sees them at the moment.
 //!
-//! Owns: the placement of the newest view, and the shards that the node answers for. Both have many readers.
-//! Does not own: placement and readiness themselves (`tidemark_model::cluster::{placement, ownership}`), updates (`anti_entropy`).
+//! Many tasks read the placement and the shards that the node answers for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! Outcomes of blocks that several shards count at the same time.
 //!
-//! Owns: the outcome of each block, and the wait for the last one.
-//! Does not own: counting blocks (`state`), merging the outcomes of several owners (`router`).
-//!
 //! A group of blocks needs one timer and one wakeup, however many blocks it has.
 
 use super::error::{ApplyError, ShardError};

@@ -1,8 +1,5 @@
 //! Actor of one shard: the only writer of its state.
 //!
-//! Owns: the order in which messages change the shard.
-//! Does not own: what a message does (`state`), counting (`tidemark_model::data::shard`), storing blocks (`tidemark-journal`).
-//!
 //! The actor never scans, and waits only briefly for queries (`lock`).
 //! If it needs the disk, another task reads the journal and sends [`ShardMsg::ReadFinished`]. Until then the actor
 //! defers its messages, with three exceptions. The commits of the whole node wait for a hand-over. All blocks that are dropped meanwhile

@@ -1,8 +1,5 @@
 //! Small blocks that are journaled at once, and counted later in one turn of their shard.
 //!
-//! Owns: the conditions under which a block passes the actor, and the blocks until the actor takes them.
-//! Does not own: counting (`state`), the moments at which the backlog opens and closes (`actor`).
-//!
 //! Between two batches a shard leaves the CPU caches. Waking its actor and loading its dictionaries costs many times as much as counting a
 //! few events. So the caller checks such a block itself, and the shard pays once for many.
 //!

@@ -1,6 +1,4 @@
 //! A block on its way into a shard and the journal.
-//!
-//! Owns: the two steps that the actor and the backlog share: checking the owners, and replying once the journal has the block.
 
 use super::ack_collector::ApplyReply;
 use super::error::ApplyError;

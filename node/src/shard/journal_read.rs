@@ -1,7 +1,4 @@
 //! Reads of the journal that an actor leaves to another task, so that it never waits for the disk.
-//!
-//! Owns: waiting for the journal and for a thread, and the result that the actor receives.
-//! Does not own: selecting and counting the blocks (`rebuild`), applying the result (`actor`).
 
 use super::rebuild::{RebuiltBucket, RebuiltShard, rebuild_bucket, rebuild_shard, wait_for_journal};
 use super::resources::ShardResources;

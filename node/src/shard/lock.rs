@@ -1,7 +1,6 @@
 //! The lock around a shard's state, with one writer and many readers.
 //!
-//! Owns: the two ends of the lock. The actor has the only [`StateWriter`], which cannot be cloned.
-//! Does not own: the changes and reads (`state`), the order of changes (`actor`).
+//! The actor has the only `StateWriter`, which cannot be cloned.
 //!
 //! A query holds the lock only to take a snapshot: references to buckets. It scans them without the lock. If the actor changes such a bucket
 //! meanwhile, it changes a copy. Most scans end sooner than a large bucket is copied, so the actor first gives them [`SCAN_GRACE`].

@@ -1,7 +1,6 @@
 //! Blocks that made a shard fail.
 //!
-//! Owns: the block that a shard is counting, and its quarantined blocks. Both outlive the shard's actor.
-//! Does not own: the blocks (`tidemark-journal`), restarting shards (`shard::supervisor`).
+//! The record of these blocks, and of the block that a shard is counting, outlives the shard's actor.
 //!
 //! Each shard has a lock of its own, which is practically uncontended: only the shard's actor takes it.
 //!

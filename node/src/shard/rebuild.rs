@@ -1,7 +1,4 @@
 //! Rebuilds shards and buckets from the journal.
-//!
-//! Owns: selecting the blocks of the journal that count in a rebuilt shard or bucket.
-//! Does not own: the journal's files (`tidemark-journal`), counting (`tidemark_model`).
 
 use crate::shard::ShardResources;
 use std::sync::Arc;

@@ -1,8 +1,5 @@
 //! State of a shard, and the changes that its actor makes.
 //!
-//! Owns: counting blocks and journaling them, and the buckets in memory.
-//! Does not own: messages (`actor`), the relation of buckets and blocks to commits (`commits`, `repetition`), flushing (`crate::flush`).
-//!
 //! Invariants:
 //! * A block is acknowledged only if the journal has it, or commits cover it.
 //! * The journal has space for a block before the block is counted.

@@ -1,7 +1,4 @@
 //! Starts the actors of shards, and restarts them after a failure.
-//!
-//! Owns: the actor of each shard, and the limit of restarts.
-//! Does not own: the work of an actor at its start (`actor`).
 
 use super::actor::ShardActor;
 use super::handle::ShardHandle;

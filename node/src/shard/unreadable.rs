@@ -1,7 +1,4 @@
 //! Blocks that answers lack because the journal cannot read them.
-//!
-//! Owns: these blocks by shard and bucket, and the gap that an answer reports for them.
-//! Does not own: reading blocks (`rebuild`), getting them from another owner (`anti_entropy`).
 
 use crate::committed::commit_snapshot::CommitSnapshot;
 use parking_lot::Mutex;

@@ -1,7 +1,4 @@
 //! Starts and stops a node.
-//!
-//! Owns: the order of starting and stopping the parts of a node.
-//! Does not own: opening journal and store (`storage`), connecting the parts (`running`).
 
 mod running;
 mod storage;

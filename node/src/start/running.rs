@@ -1,7 +1,4 @@
 //! Connects the parts of a node, and runs them.
-//!
-//! Owns: the dependencies between the parts, and the order in which they stop.
-//! Does not own: the parts.
 
 use super::storage::Storage;
 use super::{NodeParts, StartError};

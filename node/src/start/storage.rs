@@ -1,7 +1,4 @@
 //! Opens the journal and the store of a starting node.
-//!
-//! Owns: their settings, and the time for which a node waits for its store.
-//! Does not own: the journal (`tidemark-journal`), history (`crate::committed::history`).
 
 use super::{NodeParts, StartError};
 use crate::committed::history::{HistoryParts, NodeHistory};

@@ -1,8 +1,5 @@
 //! Exports committed events to a destination.
 //!
-//! Owns: the node's part of the segments, and the times of steps.
-//! Does not own: the steps themselves ([`Exporter`]).
-//!
 //! The division of the segments is a function of the placement. A node that takes over continues at the cursor in the store. If two nodes
 //! export a segment at once, the destination gets the same events with the same ids.
 

@@ -1,7 +1,4 @@
 //! Merges the closed tables of each bucket, which its shards have handed over one by one.
-//!
-//! Owns: the time of merges, and the shards that are merged.
-//! Does not own: choosing the tables (`closed_tables`), merging (`tidemark_model::data::bucket`).
 
 use super::context::TaskContext;
 use crate::committed::closed_tables::SizedTable;

@@ -1,8 +1,4 @@
 //! Background tasks of a node.
-//!
-//! Owns: starting and stopping the tasks that measure memory, evict, flush, synchronize with other owners, watch the disk, load new
-//! commits, maintain days, verify, export events, and pull from other regions.
-//! Does not own: the schedule of flushes (`flush`), compaction and retention themselves (`tidemark-history`).
 
 mod context;
 mod destinations;

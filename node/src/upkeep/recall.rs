@@ -1,7 +1,4 @@
 //! Reads the commits of the last minutes back into memory after a start, because only memory answers for `active` and `reading`.
-//!
-//! Owns: the choice of these commits, and counting their blocks again.
-//! Does not own: the tables that take them (`closed_tables`), the gap in answers until then (`shard::state::view`).
 
 use super::context::TaskContext;
 use std::collections::BTreeMap;

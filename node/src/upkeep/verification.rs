@@ -1,8 +1,5 @@
 //! Verifies this node's commits in the background.
 //!
-//! Owns: the order of verification, its share of the machine, and reporting differences.
-//! Does not own: recounting and comparing (`tidemark_history::jobs::verify`), repairing (`tidemark rebuild`).
-//!
 //! Each commit is verified once per start of the node that made it, newest first, so that a new fault is found soon while older commits
 //! still wait. Commits that are compacted meanwhile, and commits of nodes that are gone, are left to `tidemark verify`.
 

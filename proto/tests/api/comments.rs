@@ -1,7 +1,4 @@
 //! Comments of the declarations in `.proto` files.
-//!
-//! Owns: finding the comment of a declaration.
-//! Does not own: the layout of the page (`page`).
 
 use prost_types::FileDescriptorProto;
 use std::collections::BTreeMap;

@@ -1,7 +1,6 @@
 //! Generates `docs/api.md` from the `.proto` files.
 //!
-//! Owns: the order and layout of the page. It contains the services for clients, and all messages that they use.
-//! Does not own: the descriptions (the `.proto` files).
+//! The page has the services for clients, and all messages that they use.
 
 use crate::comments::{Comments, ENUM, FIELD, MESSAGE, SERVICE};
 use prost_types::field_descriptor_proto::{Label, Type};

@@ -1,8 +1,5 @@
 //! Writes the seeds: small valid inputs, so that the fuzzer starts beyond magic numbers and lengths.
 //!
-//! Owns: the contents of `seeds/`, which come from the project's own encoders or from its sample log.
-//! Does not own: corpora, which grow from the seeds and are not in the repository.
-//!
 //! The output depends only on the code: running it twice changes nothing.
 
 use bytes::Bytes;

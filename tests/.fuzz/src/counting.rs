@@ -1,7 +1,4 @@
 //! Processes blocks and batches of rows as a node does, without I/O.
-//!
-//! Owns: decoding, counting and querying, and the assertions on each step.
-//! Does not own: the implementation of the steps.
 
 use std::sync::{Arc, LazyLock};
 use tidemark_model::data::block::{BlockId, DecodedBlock};

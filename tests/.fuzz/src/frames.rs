@@ -1,7 +1,6 @@
 //! Inputs that consist of several frames.
 //!
-//! Owns: the format `tag | length (2 bytes, little-endian) | body`, repeated. The last body may be too short.
-//! Does not own: the meaning of the tags (each target).
+//! The format is `tag | length (2 bytes, little-endian) | body`, repeated. The last body may be too short.
 //!
 //! Any bytes are valid frames, and a fuzzer that moves bytes also moves frames. `arbitrary` would work as well, but its seeds would have to be
 //! written backwards.

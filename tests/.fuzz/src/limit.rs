@@ -1,7 +1,6 @@
 //! Limit on the size of single allocations.
 //!
-//! Owns: an allocator that fails for sizes that no input justifies. The fuzzer then reports a crash.
-//! Does not own: the limit on the memory of the process, which is libFuzzer's (`-rss_limit_mb`).
+//! The allocator fails for sizes that no input justifies. The fuzzer then reports a crash.
 //!
 //! libFuzzer's own limit on allocations (`-malloc_limit_mb`) requires the hooks of a sanitizer, and the targets run without one.
 

@@ -1,8 +1,6 @@
 //! Compressed Parquet pages, as in segments.
 //!
-//! Owns: the header and compression of a page, and the format of a column as frames: the first one selects the rows to read, and each other one is a
-//! page.
-//! Does not own: the contents of pages.
+//! A column is a list of frames. The first frame selects the rows to read, and each other frame is a page.
 //!
 //! The low four bits of a frame's tag are the encoding, and the next bit marks the dictionary page. The body begins with the number of values, in 2
 //! bytes.

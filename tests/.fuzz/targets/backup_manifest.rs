@@ -1,7 +1,4 @@
 //! Manifests of backups, as they are and with a valid checksum.
-//!
-//! Owns: the assertions on manifests that can be read.
-//! Does not own: their text (`tidemark-history`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

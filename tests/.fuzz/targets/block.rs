@@ -1,7 +1,4 @@
 //! Blocks from gRPC, the journal and the archive: decoded, counted and queried.
-//!
-//! Owns: the choice of shard counts.
-//! Does not own: the assertions (`counting`).
 #![no_main]
 
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Blocks with arbitrary columns, without the encoding of the messages around them.
-//!
-//! Owns: making columns from arbitrary input.
-//! Does not own: the assertions (`counting`).
 #![no_main]
 
 use arbitrary::Arbitrary;

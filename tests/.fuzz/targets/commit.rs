@@ -1,7 +1,4 @@
 //! Records in the object store: commits, replacements and coverage, with and without the frame around their messages.
-//!
-//! Owns: the assertions on records that decode.
-//! Does not own: the encoding of records (`tidemark-history`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,7 +1,6 @@
 //! Requests to an edge: the body of `POST /v1/collect` or, after a question mark, the query string of `GET /t.gif`.
 //!
-//! Owns: the assertion that edge and producer reject the same events.
-//! Does not own: the parsing (`tidemark-edge`).
+//! The edge and the producer must reject the same events.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

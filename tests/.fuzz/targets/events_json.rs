@@ -1,7 +1,4 @@
 //! Body of `POST /v1/events`: an array, lines, or a single object.
-//!
-//! Owns: the assertions on bodies that parse.
-//! Does not own: the parsing (`tidemark-coordinator`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

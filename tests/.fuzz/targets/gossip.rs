@@ -1,7 +1,4 @@
 //! Gossip: sealed datagrams, messages without the seal, and delays between them.
-//!
-//! Owns: the assertions on the state of the member.
-//! Does not own: the protocol (`tidemark-membership`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,7 +1,4 @@
 //! Journal files: damaged files, and valid records with any content.
-//!
-//! Owns: the assertions on files that can be read.
-//! Does not own: the file format (`tidemark-journal`).
 #![no_main]
 
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Lines of access logs in both formats. The first byte selects the format, and decides if query strings are kept.
-//!
-//! Owns: the assertions on parsed lines.
-//! Does not own: the parsers (`tidemark-loadgen`).
 #![no_main]
 
 use bytes::Bytes;

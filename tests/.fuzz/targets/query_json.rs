@@ -1,7 +1,4 @@
 //! Queries: the body of `POST /v1/query` or, after a question mark, the parameters of `GET /v1/query`.
-//!
-//! Owns: the assertions on valid queries.
-//! Does not own: the parsing (`tidemark-coordinator`, `tidemark-model`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,7 +1,4 @@
 //! Rows from gRPC: an encoded `EventBatch` is split into blocks, which are counted.
-//!
-//! Owns: the choice of decoders.
-//! Does not own: the assertions (`counting`).
 #![no_main]
 
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Rows with arbitrary fields, without the encoding of the batch around them.
-//!
-//! Owns: making events from arbitrary input.
-//! Does not own: the assertions (`counting`).
 #![no_main]
 
 use arbitrary::Arbitrary;

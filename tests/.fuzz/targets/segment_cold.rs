@@ -1,7 +1,4 @@
 //! Cold tables: whole objects, without the checksums of their footers and sections.
-//!
-//! Owns: the assertions on tables that can be read.
-//! Does not own: the file format (`tidemark-history`).
 #![no_main]
 
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Columns of segments: pages with any content, with valid compression and without the checksums around them.
-//!
-//! Owns: the assertions on columns that can be read.
-//! Does not own: the file format (`tidemark-history`).
 #![no_main]
 
 use bytes::Bytes;

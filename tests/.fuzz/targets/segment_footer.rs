@@ -1,7 +1,4 @@
 //! Footers of rollup segments, without their checksum. The columns before them are valid.
-//!
-//! Owns: the assertions on footers that parse.
-//! Does not own: the file format (`tidemark-history`).
 #![no_main]
 
 use bytes::Bytes;

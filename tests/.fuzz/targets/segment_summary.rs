@@ -1,6 +1,4 @@
 //! Summaries of cold tables: no check and no query panics, hangs or takes much memory.
-//!
-//! Does not own: the file format and the requests (`tidemark-history`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

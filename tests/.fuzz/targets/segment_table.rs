@@ -1,7 +1,4 @@
 //! Tables of events: whole objects, without the checksums that commits have of them.
-//!
-//! Owns: the assertions on tables that can be read.
-//! Does not own: the file format (`tidemark-history`).
 #![no_main]
 
 use bytes::Bytes;

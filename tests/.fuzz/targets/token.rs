@@ -1,7 +1,4 @@
 //! Token texts, and the file that stores tokens.
-//!
-//! Owns: the assertions on texts that parse.
-//! Does not own: the parsing (`tidemark-server`).
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

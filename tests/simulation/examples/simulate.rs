@@ -1,7 +1,4 @@
 //! `simulate`: runs simulated clusters by seed.
-//!
-//! Owns: flags, running seeds on several threads, and printing the results.
-//! Does not own: simulations (`tidemark_simulation::cluster`).
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command line program")]
 
 use clap::Parser;

@@ -1,7 +1,4 @@
 //! Simulated services that a process on a host can use.
-//!
-//! Owns: access to the simulated clock, network, disk and store for one process.
-//! Does not own: their behaviour (their modules).
 
 use crate::disk::SimDisk;
 use crate::net::datagrams::SimDatagrams;

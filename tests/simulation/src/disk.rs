@@ -1,8 +1,5 @@
 //! Simulated disk of a host.
 //!
-//! Owns: tracking which data survives a power loss, discarding the rest, and injected faults.
-//! Does not own: the data, which is in real files; the timing of writes (`context`).
-//!
 //! After a power loss, a file has everything that was synced, and a part of what was written since: perhaps its beginning, perhaps zeros in
 //! place of the rest. A new file may be gone if its folder was not synced. A deleted file may be back for the same reason.
 

@@ -1,8 +1,6 @@
 //! Makes the system's implicit randomness deterministic: the keys of hash maps.
 //!
-//! Owns: random bytes that are a function of the thread's seed.
-//! Does not own: explicit seeds; the branch order of `tokio::select!`, which depends on the number of runtimes that the process has created
-//! (`biased` avoids that).
+//! This does not cover the branch order of `tokio::select!`, which depends on the number of runtimes that the process has created. Use `biased` there.
 
 use crate::random::Random;
 use std::cell::Cell;

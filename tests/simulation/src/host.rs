@@ -1,8 +1,5 @@
 //! Simulated host: one machine with at most one process.
 //!
-//! Owns: the process's runtime, and running it for a tick.
-//! Does not own: the network (`net`), the ticks (`world`).
-//!
 //! Tokio's paused time advances only when all tasks are idle, and then jumps to the next timer. A tick therefore runs all timers that are
 //! due in it, in order, and takes only as long as their work.
 

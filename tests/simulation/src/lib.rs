@@ -1,8 +1,5 @@
 //! Deterministic simulation of whole clusters on one thread, with simulated hosts, network, disks, store and time.
 //!
-//! Owns: deterministic replacements for everything that a cluster gets from its environment.
-//! Does not own: the programs on the hosts, and their expected results (tests of other crates).
-//!
 //! ```text
 //! world.rs ── ticks ──> host.rs: one runtime per process, paused time
 //!    │                    │ context.rs: clock, links, datagrams, port, disk, store

@@ -1,7 +1,4 @@
 //! Random numbers of a simulation.
-//!
-//! Owns: random choices in the forms that a simulation needs.
-//! Does not own: the generator (`tidemark_history::store::retry`), the seed (an argument).
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,7 +1,4 @@
 //! Runs many simulations.
-//!
-//! Owns: running seeds on several threads, and reports that allow a failed one to be replayed.
-//! Does not own: a simulation (`cluster`).
 
 use crate::cluster::{Options, Outcome, Scenario, Schedule, simulate};
 use parking_lot::Mutex;

@@ -1,7 +1,4 @@
 //! Object store that hosts share.
-//!
-//! Owns: one store in memory whose objects have simulated times, and each host's access to it, which may fail.
-//! Does not own: the faults (`tidemark_history::store::faults`).
 
 use crate::time::Time;
 use futures::stream::BoxStream;

@@ -1,7 +1,4 @@
 //! Simulated time.
-//!
-//! Owns: the elapsed time, and the clocks of hosts, which may be wrong.
-//! Does not own: advancing the time (`world`, `host`).
 
 use parking_lot::Mutex;
 use std::fmt;

@@ -1,7 +1,6 @@
 //! Trace of a simulation.
 //!
-//! Owns: lines of text with simulated times. The latest ones are kept, and all are hashed.
-//! Does not own: the choice of events that are traced.
+//! The trace keeps the latest lines, and hashes all of them.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};

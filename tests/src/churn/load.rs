@@ -1,7 +1,4 @@
-//! Load of known size.
-//!
-//! Owns: producers that send numbered events by the clock, the number of sent and acknowledged events, and the expected views of each URL.
-//! Does not own: the hosts of the producers.
+//! Load of known size: producers that send numbered events by the clock, and the expected views of each URL.
 
 use super::Spawn;
 use crate::clusters::secured::{dial, url};

@@ -1,7 +1,4 @@
 //! Cluster members as processes.
-//!
-//! Owns: their command lines, starting and stopping them, and their view of each other.
-//! Does not own: the program (`processes`), network namespaces.
 
 use crate::clusters::processes::Process;
 use crate::clusters::secured::{SECURED, dial, is_secured, url};

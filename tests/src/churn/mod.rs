@@ -1,7 +1,4 @@
 //! Clusters of real processes that change under load.
-//!
-//! Owns: members as processes (`members`), a load of known size (`load`), and continuous queries (`probes`).
-//! Does not own: the changes and their times (`tests/tests`).
 
 pub mod load;
 pub mod members;

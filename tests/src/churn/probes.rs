@@ -1,7 +1,4 @@
-//! Continuous queries.
-//!
-//! Owns: repeated queries to each coordinator, the answers with their times, and the invariants of answers.
-//! Does not own: changes to the cluster.
+//! Continuous queries to each coordinator, and the invariants of their answers.
 
 use super::Spawn;
 use super::load::{SITE, Tally};

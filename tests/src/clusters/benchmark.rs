@@ -1,7 +1,4 @@
 //! Clusters of release processes for benchmarks.
-//!
-//! Owns: starting them, their CPU time, and traffic that is prepared before a measurement.
-//! Does not own: the measurements (`bench/rust`).
 
 use crate::clusters::processes::{Process, free_port};
 use crate::http::{Http, until_ready};

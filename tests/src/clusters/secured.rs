@@ -1,8 +1,5 @@
 //! Clusters that are reachable beyond loopback, with the required certificates and tokens.
 //!
-//! Owns: one set of certificates and one token for all clusters of a test program, and clients that use them.
-//! Does not own: the rights of a token (the tests of `security`).
-//!
 //! A member's address determines whether it is secured: on loopback it is not.
 
 use crate::clusters::processes::program;

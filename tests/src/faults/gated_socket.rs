@@ -1,7 +1,4 @@
 //! Gossip of a member that is cut off for a while.
-//!
-//! Owns: passing datagrams or dropping them, in both directions.
-//! Does not own: their receivers (`tidemark_membership`).
 
 use bytes::Bytes;
 use std::io;

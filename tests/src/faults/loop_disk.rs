@@ -1,7 +1,4 @@
-//! Separate disk for a process: a file system in a file.
-//!
-//! Owns: creating and mounting it, and making it full, frozen or dead.
-//! Does not own: the data on it.
+//! Separate disk for a process: a file system in a file, which a test can make full, frozen or dead.
 //!
 //! It needs root, loop devices, and the tools of util-linux and e2fsprogs.
 

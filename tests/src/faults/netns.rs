@@ -1,8 +1,5 @@
 //! Networks within one machine: network namespaces, connected by veth pairs and bridges.
 //!
-//! Owns: creating and removing them, running programs in them, and partitions (`Net::cut`).
-//! Does not own: lossy links (`wire`), the programs.
-//!
 //! Each network consists of two switches with a cable between them:
 //!
 //! ```text

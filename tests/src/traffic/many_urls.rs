@@ -1,7 +1,4 @@
 //! Hour of history with more URLs than the groups of an answer.
-//!
-//! Owns: the numbers of each URL, writing them to a store as nodes do, and a simple computation of top lists.
-//! Does not own: the cluster that answers from the store (`in_process`).
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

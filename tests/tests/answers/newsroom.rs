@@ -1,6 +1,4 @@
 //! Facts of pages, goals and the usual through every door: HTTP, gRPC, the command line and MCP, once and live.
-//!
-//! Does not own: the rules behind the numbers (the model's tests), shared links (`access/shared_links/stories.rs`).
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use super::notes::listed;

@@ -1,8 +1,5 @@
 //! Client examples: those of `deploy/examples` in other languages, each with its own tests, `client/examples`, and the views of
 //! `docs/live-sql.md`.
-//!
-//! Owns: installing their packages from the indexes of their languages, or printing the reason why that is not possible.
-//! Does not own: the tests in other languages (`deploy/examples/*`, `seam`), which start the program themselves.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use std::fs::{self, File};

@@ -1,7 +1,4 @@
 //! Checks the program's commands and flags in documents.
-//!
-//! Owns: reading the list of commands and flags from the program's help, and finding unknown ones in documents.
-//! Does not own: the effect of commands (`session.rs` runs some).
 
 use super::markdown::Page;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,6 @@
 //! Checks links between documents.
 //!
-//! Owns: checking that the target of a relative link exists within the repository, and so does each page that code names.
-//! Does not own: links to other sites, which tests never open.
+//! Each page that code names must exist, too. The tests never open links to other sites.
 
 use super::markdown::Page;
 use std::fs;

@@ -1,6 +1,4 @@
 //! Parses the parts of a Markdown file that tests check: headings, links and code blocks.
-//!
-//! Owns: finding these parts. Does not own: checking links, and running blocks.
 
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use std::collections::BTreeMap;

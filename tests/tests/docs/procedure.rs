@@ -1,7 +1,6 @@
 //! Runs a page that changes a running cluster, in one shell, while senders post to it.
 //!
-//! Owns: the shell and the senders. Only the ports of a page are replaced.
-//! Does not own: the checks of each page (`grow`, `regions`).
+//! Only the ports of a page are replaced.
 
 use super::markdown::Page;
 use super::{print_notice, repository};

@@ -1,8 +1,6 @@
 //! Runs the commands of a document one after the other, as a reader would.
 //!
-//! Owns: the folder and ports of a session, replacements for a reader's files (the built program, an access log), and ending processes that
-//! keep running.
-//! Does not own: the list of blocks. `session.sh` has the environment of the commands.
+//! `session.sh` has the environment of the commands.
 //!
 //! Blocks are changed before they run:
 //! * Ports are replaced by free ones.

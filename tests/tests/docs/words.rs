@@ -1,7 +1,4 @@
 //! Checks the language of comments and documents, and paths in documents.
-//!
-//! Owns: the forbidden openings and phrases, and the form of a path.
-//! Does not own: the list of checked files, and the accepted number of findings (`docs.rs`).
 
 use super::markdown::Page;
 use std::fs;

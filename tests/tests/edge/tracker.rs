@@ -1,8 +1,4 @@
 //! The tracker in a browser: runs the tests of `edge/e2e` with the system's Chromium.
-//!
-//! Owns: the notice with the reason if the tests cannot run.
-//! Does not own: the prerequisites (`tidemark_tests::browser`), the tests (`edge/e2e`), and the node and the edge, which
-//! those tests start themselves.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use std::io::Write as _;

@@ -1,6 +1,4 @@
 //! `tidemark mcp` as a process: the rules of its port, and the agreement of its tools with the coordinator.
-//!
-//! Does not own: the test with the protocol's official client (`mcp/test_client.py`, which `examples.rs` runs).
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
 use axum::http::StatusCode;

@@ -1,7 +1,6 @@
 //! Takes the events of a cluster from one form of storage to the next.
 //!
-//! Owns: the settings and restarts that lead to each form, and the signs that it is reached.
-//! Does not own: the events and their answers. Each case brings its own.
+//! Each test case brings its own events and answers.
 
 use super::support::{restart, until_files};
 use std::time::Duration;

@@ -1,8 +1,6 @@
 //! Files that are made from the tables of metrics and conditions.
 //!
-//! Owns: their form, comparing them with the tables, and writing them:
-//! `TIDEMARK_WRITE=1 cargo test -p tidemark-tests --test all generated`.
-//! Does not own: the texts around the generated parts, which people write.
+//! To write the files, run `TIDEMARK_WRITE=1 cargo test -p tidemark-tests --test all generated`.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 

@@ -1,7 +1,6 @@
 //! An edge as a separate process, while its cluster is up, down, killed and restarted.
 //!
-//! Owns: checking that every event that the edge accepted counts once, and that the edge responds quickly.
-//! Does not own: browsers (`tracker.rs`), access rules (`tests/tests/edge`).
+//! Every event that the edge accepted must count once, and the edge must respond quickly.
 
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

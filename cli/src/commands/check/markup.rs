@@ -1,7 +1,5 @@
 //! Elements of an HTML page that concern its tracker, and the page's content security policy.
 //!
-//! Owns: finding `<script>` and `<link>` elements with their attributes, and matching an address with a policy.
-//!
 //! The search is that of a tokenizer: it skips comments and the content of scripts, and builds no tree.
 
 use html5gum::{State, Token, Tokenizer};

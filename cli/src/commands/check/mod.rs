@@ -1,7 +1,4 @@
 //! `tidemark check SITE`: shows a site's events as they arrive, and ends in a verdict.
-//!
-//! Owns: the flags, the time for which it watches, and the exit code.
-//! Does not own: the judgement of events (`tidemark_coordinator::check`), the look at a page and its edge (`page`), the text (`show`).
 
 mod markup;
 mod page;

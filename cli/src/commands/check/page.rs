@@ -1,7 +1,4 @@
-//! Look at a page and its edge from outside, for faults that keep all events from the cluster.
-//!
-//! Owns: fetching the page, its tracker and the edge's opinion within limits, and the findings about them.
-//! Does not own: reading HTML (`markup`), the edge's reply (`GET /v1/check` of `tidemark_edge`).
+//! Checks a page, its tracker and its edge from outside, for faults that keep all events from the cluster.
 //!
 //! These requests carry no token, and count nothing.
 

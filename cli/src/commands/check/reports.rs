@@ -1,6 +1,4 @@
 //! Stream of reports from a coordinator.
-//!
-//! Owns: the request, reading server-sent events, and the messages about failures.
 
 use super::{CheckOptions, client_for};
 use crate::failure::UsageError;

@@ -1,6 +1,4 @@
 //! Report of a check as text.
-//!
-//! Owns: the lines of events, the table of pages, and the verdict with its findings.
 
 use crate::show::grid::{Align, Grid, clean};
 use std::collections::BTreeSet;

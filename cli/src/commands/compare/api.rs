@@ -1,7 +1,4 @@
 //! Exports that come from the API of another product.
-//!
-//! Owns: the flags, the key, sending requests within limits on size and time, and retries.
-//! Does not own: requests and replies (`tidemark_compare::api`).
 
 use crate::connection::is_local;
 use crate::failure::UsageError;

@@ -1,7 +1,4 @@
 //! Queries of a comparison and searches for events, sent to a coordinator.
-//!
-//! Owns: retries while a coordinator is busy.
-//! Does not own: the queries (`tidemark_compare`).
 
 use crate::commands::query::name_remedy;
 use std::time::Duration;

@@ -1,7 +1,4 @@
 //! `tidemark compare --with`: two clusters, side by side.
-//!
-//! Owns: the tables, and the exit code.
-//! Does not own: the comparison (`tidemark_compare::clusters`).
 
 use super::cluster::Cluster;
 use super::{CompareOptions, JSON_PAGES};

@@ -1,7 +1,6 @@
 //! `tidemark compare`: the numbers of another product or cluster beside Tidemark's.
 //!
-//! Owns: the flags, reading the export, and the exit code: 1 if the unexplained difference is over `--fail-over`.
-//! Does not own: the comparison (`tidemark_compare`), tables (`show`), APIs (`api`), two clusters (`clusters`), history (`import`).
+//! The exit code is 1 if the unexplained difference exceeds `--fail-over`.
 
 pub(crate) mod api;
 mod cluster;

@@ -1,7 +1,4 @@
 //! Three nodes and a coordinator in one process.
-//!
-//! Owns: their names, ports and folders.
-//! Does not own: events and queries.
 
 use super::website::Website;
 use crate::commands::serve::{ProcessContext, VERSION};

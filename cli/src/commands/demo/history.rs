@@ -1,7 +1,4 @@
 //! History of the demo: past days in the object store, compacted like those of any cluster.
-//!
-//! Owns: dividing the events of the past into blocks and days, and storing these before the nodes start.
-//! Does not own: the events (`tidemark_loadgen::traffic`), tables and records (`tidemark_history`).
 
 use super::traffic::DemoSites;
 use crate::process::random;

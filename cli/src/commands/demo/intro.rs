@@ -1,6 +1,6 @@
 //! First lines of the demo: addresses, and commands to try.
 //!
-//! Does not own: the commands themselves; a test in `tests/demo.rs` runs them.
+//! A test in `tests/demo.rs` runs these commands.
 
 use super::cluster::ClusterAddresses;
 use super::traffic::SITE;

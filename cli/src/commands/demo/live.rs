@@ -1,7 +1,4 @@
 //! Live display of the demo.
-//!
-//! Owns: querying every second, and redrawing the table in place, or printing a line now and then without a terminal.
-//! Does not own: answers (they come from the coordinator, as for every client).
 
 use super::cluster::ClusterAddresses;
 use super::traffic::{SITE, TrafficProgress};

@@ -1,7 +1,4 @@
 //! `tidemark demo`: a cluster with traffic in one process.
-//!
-//! Owns: the flags, the range of the history, and the order in which the parts start and stop.
-//! Does not own: the parts (`history`, `cluster`, `website`, `goal`, `traffic`, `intro`, `live`).
 
 mod cluster;
 mod goal;

@@ -1,7 +1,4 @@
-//! Generated traffic of the demo.
-//!
-//! Owns: the last half hour and the present: sending events when they are due.
-//! Does not own: the events (`tidemark_loadgen::traffic`), and those of earlier days (`history`).
+//! Generated traffic of the demo, for the last half hour and the present. `history` stores the earlier days.
 //!
 //! Events of the past are sent as fast as the cluster accepts them, with their own times.
 

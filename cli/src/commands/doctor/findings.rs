@@ -1,7 +1,6 @@
 //! Findings about an observed cluster.
 //!
-//! Owns: putting together the findings of the coordinators, and those about the evidence that only the doctor has. Pure.
-//! Does not own: conditions and thresholds (`tidemark_coordinator::health`).
+//! The functions are pure. The conditions and their thresholds are in `tidemark_coordinator::health`.
 
 use super::gather::{Failure, Observation, names};
 use crate::show::facts::reasons;

@@ -1,7 +1,4 @@
 //! Collects the state of a cluster.
-//!
-//! Owns: the requests to nodes and coordinators, repeated after a pause, and their time limits.
-//! Does not own: judging the replies (`findings`).
 
 use super::member_certificates::{MemberCertificate, certificates};
 use futures::future::join_all;

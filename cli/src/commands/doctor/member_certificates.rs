@@ -1,7 +1,4 @@
-//! Certificates that members present.
-//!
-//! Owns: reading a certificate's end from a TLS handshake.
-//! Does not own: judging it (`findings`).
+//! Reads the expiry of a member's certificate from a TLS handshake.
 
 use futures::future::join_all;
 use std::time::Duration;

@@ -1,7 +1,6 @@
 //! `tidemark doctor`: checks a running cluster, and prints problems with their remedies.
 //!
-//! Owns: the flags, the report, and the exit code: 0 without problems, 1 with problems, 2 if no member answers.
-//! Does not own: collecting the state (`gather`), judging it (`tidemark_coordinator::health`).
+//! The exit code is 0 without problems, 1 with problems, and 2 if no member answers.
 
 mod findings;
 pub(crate) mod gather;

@@ -1,7 +1,4 @@
 //! `tidemark events --refused`: lists refused events, and sends them again.
-//!
-//! Owns: the flags, the requests, and the table.
-//! Does not own: copies of events (nodes), JSON and CSV (`tidemark_coordinator`).
 
 use super::EventsOptions;
 use crate::commands::query::name_remedy;

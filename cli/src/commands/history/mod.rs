@@ -1,8 +1,5 @@
 //! Commands on history: `rebuild`, `verify`, `receipt`, `retain`, `forget`, `segments`, `tables`, `backup`, `restore` and `move`.
 //!
-//! Owns: their range and their store, and other options that several of them share.
-//! Does not own: the work itself (`tidemark_history`, and the nodes for receipts).
-//!
 //! All but `receipt` read the store directly, and need no running node.
 
 pub(crate) mod forget;

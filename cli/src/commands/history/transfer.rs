@@ -1,7 +1,4 @@
 //! `tidemark backup`, `tidemark restore` and `tidemark move`: copies of a store.
-//!
-//! Owns: the flags, the choice of a backup by its time, and the reports.
-//! Does not own: copying (`tidemark_history::transfer`).
 
 use crate::failure::UsageError;
 use crate::output;

@@ -1,7 +1,4 @@
 //! Progress of a running load test.
-//!
-//! Owns: a few lines at the end of the terminal, on stderr.
-//! Does not own: the numbers (`tidemark_loadgen::load::run::RunMonitor`).
 
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::{Constraint, Layout};

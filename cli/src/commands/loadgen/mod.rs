@@ -1,7 +1,4 @@
 //! `tidemark loadgen`: open-loop load, measured and verified.
-//!
-//! Owns: the flags, the search for the highest rate, and what is printed and written.
-//! Does not own: the load (`tidemark_loadgen::load`), the live view (`live`).
 
 mod live;
 mod traffic;

@@ -1,6 +1,4 @@
 //! Flags for the profile of generated events.
-//!
-//! Does not own: their bounds (`tidemark_loadgen::traffic::profile`).
 
 use crate::settings::values;
 use clap::Args;

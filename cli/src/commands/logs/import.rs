@@ -1,7 +1,4 @@
 //! `tidemark import`: access logs with the times they have, each line once.
-//!
-//! Owns: the flags, and which lines a cluster has by the identity of its store.
-//! Does not own: importing (`tidemark_logs::import`), the look of the report (`report`).
 
 use super::options::LogOptions;
 use super::{

@@ -1,7 +1,4 @@
 //! Access logs: `tidemark import` and `tidemark replay`.
-//!
-//! Owns: what both have in common: flags, progress, hints and reports in terms of flags.
-//! Does not own: reading lines and sending events (`tidemark_loadgen`).
 
 pub(crate) mod import;
 mod options;

@@ -1,7 +1,4 @@
 //! `tidemark replay`: sends the hits of access logs as events.
-//!
-//! Owns: the flags, and moving times to now.
-//! Does not own: reading and sending (`tidemark_logs::replay`), the look of the report (`report`).
 
 use super::options::LogOptions;
 use super::{LogProgress, host_hint, name_remedy, old_hint, proxy_hint, report, state, unreadable_file};

@@ -1,7 +1,4 @@
 //! Reports of replays and imports, for people and for programs.
-//!
-//! Owns: the lines of the report and their names.
-//! Does not own: the numbers (`tidemark_logs::replay`).
 
 use super::MOST_HOSTS;
 use crate::output;

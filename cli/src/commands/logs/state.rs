@@ -1,7 +1,4 @@
-//! Persistent state of imports.
-//!
-//! Owns: the folder (also that of `consume`), and the key for hashing visitors.
-//! Does not own: hashes of imported lines (`tidemark_logs::import`).
+//! Persistent state of imports: their folder, which `consume` also uses, and the key for hashing visitors.
 
 use super::options::LogOptions;
 use crate::output;

@@ -1,8 +1,5 @@
 //! `tidemark docs`: prints pages of the manual.
 //!
-//! Owns: finding the manual of this installation and a page in it, and the hint that leads from a page's name to this command.
-//! Does not own: the structure of a page (`page`), putting the manual into packages (`deploy/packages/manual.py`).
-//!
 //! The manual is a folder with the layout of the repository. It is not embedded, so that editing a page compiles nothing.
 
 mod page;

@@ -1,6 +1,6 @@
 //! Structure of a page of the manual: its title and its sections.
 //!
-//! Does not own: reading pages. Anchors have the form that links in the pages use, which is GitHub's.
+//! Anchors have GitHub's form, because the links in the pages use it.
 
 struct Heading<'a> {
     /// Position of the line in the page, in bytes.

@@ -1,6 +1,4 @@
 //! `tidemark completions` and `tidemark man`: help for the shell, from the definition of the command line.
-//!
-//! Does not own: the definition (`command_line`), the places of these files in packages (`deploy/packages`).
 
 use crate::{command_line, output};
 use anyhow::Context as _;

@@ -1,7 +1,4 @@
 //! `tidemark query`: queries a coordinator and prints the answer.
-//!
-//! Owns: the flags, the query that they make, and errors that name flags.
-//! Does not own: valid names of measures and dimensions (the coordinator checks them), the look of an answer (`show`).
 
 pub(crate) mod condition;
 

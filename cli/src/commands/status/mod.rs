@@ -1,7 +1,4 @@
 //! `tidemark status`: members, health, costs, and the time until disks are full, on one screen.
-//!
-//! Owns: the flags, and the order of collecting.
-//! Does not own: the state and the findings (`doctor`), the metrics of processes (`scrape`), the figures (`report`), their text (`screen`).
 
 mod report;
 mod scrape;

@@ -1,7 +1,6 @@
 //! Figures of `tidemark status`, which are also its JSON.
 //!
-//! Owns: deriving them from the replies and metrics of members. Pure. A figure that is not known is `None`, never 0.
-//! Does not own: judging health (`tidemark_coordinator::health`), the forecast for the store (`tidemark_history::catalog::usage`).
+//! The functions are pure. An unknown figure is `None`, never 0.
 
 use super::scrape::ProcessMetrics;
 use crate::commands::doctor::gather::Observation;

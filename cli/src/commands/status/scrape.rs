@@ -1,7 +1,4 @@
 //! Metrics of the processes of a cluster.
-//!
-//! Owns: requesting `/metrics` of each process twice, and reading values from the pages.
-//! Does not own: the meaning of the values (`report`).
 
 use crate::commands::compare::api::client_for;
 use crate::connection::ConnectionOptions;

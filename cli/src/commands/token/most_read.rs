@@ -1,8 +1,5 @@
 //! `tidemark token most-read`: creates the public address of a list of most read pages.
 //!
-//! Owns: the options and the output.
-//! Does not own: valid questions (`tidemark_alerts`).
-//!
 //! The token has no scope, and its hash covers the question. So the token file needs no further field.
 
 use super::{MakeTokenOptions, TokenFileOptions, add_to_file};

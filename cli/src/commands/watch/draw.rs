@@ -1,7 +1,4 @@
 //! Screen of `tidemark watch`.
-//!
-//! Owns: layout and colours.
-//! Does not own: the content (`model`), the format of numbers (`show`).
 
 use super::model::{Connection, WatchModel, row_key};
 use crate::commands::query::condition;

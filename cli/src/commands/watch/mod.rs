@@ -1,7 +1,4 @@
 //! `tidemark watch`: a live query on the terminal or into a pipe.
-//!
-//! Owns: the flags, the subscription, the terminal, and the output into a pipe.
-//! Does not own: the effects of keys (`model`), the screen (`draw`), reconnects (`tidemark_client`).
 
 mod draw;
 mod model;

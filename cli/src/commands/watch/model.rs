@@ -1,7 +1,4 @@
 //! State of `tidemark watch`, and the effects of keys.
-//!
-//! Owns: the query as changed by keys, the current answers, and the selection.
-//! Does not own: the subscription (`super`), drawing (`draw`), the terminal.
 
 use crate::commands::query::condition;
 use std::collections::{BTreeMap, BTreeSet};

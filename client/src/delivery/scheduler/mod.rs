@@ -1,7 +1,6 @@
 //! Scheduler of unacknowledged blocks: decides the next step of each block, and its time.
 //!
-//! Owns: all unacknowledged blocks and their states (waiting, in flight, on disk).
-//! Does not own: streams, disk and clock. Events come in as calls, and [`Action`]s go out.
+//! The scheduler has no streams, disk or clock. Events come in as calls, and actions go out.
 //!
 //! Invariants:
 //! * Each block ends in exactly one [`Action::Completed`], unless the scheduler is dropped.

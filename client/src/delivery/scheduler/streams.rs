@@ -1,7 +1,4 @@
 //! State of the streams to nodes, as the scheduler knows it.
-//!
-//! Owns: the load of each stream, backoff of failed ones, and the choice of a stream for a block.
-//! Does not own: the streams themselves (`block_stream`), the blocks (`super`).
 
 use crate::delivery::block::BlockKey;
 use crate::placement::region_routes::RegionRoutes;

@@ -1,7 +1,4 @@
 //! Transitions of single blocks between states, to disk, and to their outcome.
-//!
-//! Owns: keeping a block's state and the sets that contain the block consistent.
-//! Does not own: the events that cause transitions (`super`).
 
 use super::relay::RELAY_PAUSE;
 use super::streams::Choice;

@@ -1,8 +1,4 @@
 //! Space that the journal may use.
-//!
-//! Owns: the limit on the journal's files, the space reserved for other users of the disk, and the interval at which free space
-//! is measured.
-//! Does not own: the size of files and of the queue, which are arguments.
 
 use crate::config::JournalConfig;
 use crate::disk::Disk;

@@ -1,7 +1,4 @@
 //! Health of the journal's disk, as its writes show it.
-//!
-//! Owns: the last error of a failing disk.
-//! Does not own: free space (`disk_budget`), probes (`writer`).
 
 use parking_lot::Mutex;
 use std::sync::Arc;

@@ -1,7 +1,4 @@
 //! Disk operations of a journal, behind traits, so that tests can inject failures and a simulation can replace the disk.
-//!
-//! Owns: the operations, their real implementation, and the names of a journal's files.
-//! Does not own: error handling.
 
 pub(crate) mod disk_budget;
 pub(crate) mod health;

@@ -1,8 +1,5 @@
 //! Index of the live blocks by shard and bucket.
 //!
-//! Owns: the live blocks, the buckets in which each is uncovered, and the number of live blocks in each file.
-//! Does not own: files, and the thread that writes them.
-//!
 //! Invariants:
 //! * A block is live while it is in the list of at least one of its buckets. Its slot counts those lists.
 //! * A list is in append order. File numbers and the offsets in a file only grow, so that is the order of (file, offset) too.

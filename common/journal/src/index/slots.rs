@@ -1,8 +1,5 @@
 //! Identities and places of the live blocks, in 24 bytes each.
 //!
-//! Owns: their numbers, and the parts that blocks share.
-//! Does not own: their shards and buckets, which the lists of the index have.
-//!
 //! With many producers most blocks have a single event, so this is a large part of a node's memory.
 
 use super::{Entry, RecordLocation};

@@ -1,7 +1,6 @@
 //! Reads many blocks in a row.
 //!
-//! Owns: reading ahead, and the file that stays open between blocks. Opening it costs more than reading a small block.
-//! Does not own: the reasons why a block cannot be read ([`Journal::read`]).
+//! The reader reads ahead and keeps its file open, because opening a file costs more than reading a small block.
 
 use super::{Journal, decode};
 use crate::disk::{FileNumber, file_path};

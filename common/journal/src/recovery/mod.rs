@@ -1,8 +1,5 @@
 //! Recovery of a journal when it is opened.
 //!
-//! Owns: rebuilding the index, truncating torn files, copying damaged bytes to the quarantine, and the report of all that.
-//! Does not own: finding records in bytes (`scan`), writing (`writer`).
-//!
 //! The newest file may end with a torn write. None of its blocks was reported as kept, so the end is truncated. All other invalid
 //! bytes were records once, and are copied to the quarantine before the file can be deleted. Old files are never appended to:
 //! each opening starts a new file.

@@ -1,7 +1,4 @@
 //! Search for the records in a file, which may be damaged.
-//!
-//! Owns: resuming at the next valid record after damage, and the list of invalid ranges.
-//! Does not own: handling those ranges (`recovery`).
 
 use crate::record::{FILE_HEADER_BYTES, FileHeader, MARKER, Record, RecordError, Salt};
 use std::ops::Range;

@@ -1,7 +1,4 @@
 //! Disk with injected failures.
-//!
-//! Owns: real files in a real folder, errors at chosen operations, and counts of all operations.
-//! Does not own: the journal's reaction.
 
 use crate::disk::{Disk, DiskFile, RealDisk};
 use std::io;

@@ -1,7 +1,4 @@
 //! Helpers for the tests: sample blocks, and ways to append and to wait without sleeping.
-//!
-//! Owns: the helpers.
-//! Does not own: the tests, which are in `tests/`.
 
 mod damage;
 mod disk;

@@ -1,8 +1,5 @@
 //! File that the journal currently writes to.
 //!
-//! Owns: its length, the part of it that was reported as kept, and truncating it to that part after an error.
-//! Does not own: the content, and when it is written.
-//!
 //! Invariant: records are appended after whole records only, so a torn record never precedes a valid one.
 
 use crate::disk::{Disk, DiskFile, FileNumber, file_path, write_all_at};

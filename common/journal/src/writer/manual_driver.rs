@@ -1,8 +1,5 @@
 //! Journal without a thread of its own (feature `test-util`). A simulation decides when it writes.
 //!
-//! Owns: the writer between two steps, and discarding it once no further steps can come.
-//! Does not own: writing (`writer`), the time of steps (the simulation).
-//!
 //! No lock is held during a step, because a callback may use the journal. A step within a step does nothing.
 
 use crate::inner::JournalInner;

@@ -1,8 +1,5 @@
 //! Writer of the journal, which runs on one thread.
 //!
-//! Owns: batches, syncing, switching files, and handling errors.
-//! Does not own: callbacks (`queue`), live blocks (`index`).
-//!
 //! All queued blocks are written and synced together, then reported. An error fails the batch, and truncates the file to the
 //! blocks that were reported as kept. If the truncation or a sync fails, the file is never written again: after a failed sync,
 //! the state of the disk is unknown, and the next sync of that file would still succeed.

@@ -1,8 +1,5 @@
 //! Queue between callers and the writer.
 //!
-//! Owns: queued blocks, the blocks whose outcome is open, and the callbacks that wait for it.
-//! Does not own: files and the index.
-//!
 //! Invariants:
 //! * A block is open from the moment it is queued until its callbacks are called. A block that was kept is in the index before that.
 //! * Callbacks are called without any lock held.

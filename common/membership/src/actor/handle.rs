@@ -1,7 +1,4 @@
 //! Handle of a running membership.
-//!
-//! Owns: starting it, reading the view, and changing the member's own state.
-//! Does not own: the protocol (`actor`, `protocol`).
 
 use crate::actor::persister::{self, PersistedState};
 use crate::actor::{Actor, Command};

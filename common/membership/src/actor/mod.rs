@@ -1,7 +1,4 @@
 //! Task that runs the membership protocol.
-//!
-//! Owns: the socket, sealing and opening datagrams, timers, resolving seeds, and carrying out the protocol's actions.
-//! Does not own: decisions (`protocol`).
 
 pub(crate) mod handle;
 pub(crate) mod persister;

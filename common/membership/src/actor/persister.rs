@@ -1,7 +1,4 @@
 //! Task that writes a member's state to its folder, so that a slow disk delays no gossip and the member is not suspected.
-//!
-//! Owns: when files are written, and repeating failed writes.
-//! Does not own: the files (`state_folder`).
 
 use crate::actor::state_folder::{KnownNode, StateFolder};
 use std::io;

@@ -1,8 +1,7 @@
 //! Files in which a member persists its state.
 //!
-//! Owns: two small text files. `incarnation` has the latest incarnation of this member. `members` has the nodes that it knew and
-//! that did not leave, one `name gossip-address` per line.
-//! Does not own: the use of their contents (`view`, `protocol`).
+//! `incarnation` has the latest incarnation of this member. `members` has the nodes that the member knew and that did not leave, one `name gossip-address` per
+//! line.
 //!
 //! A file is written beside the old one and then replaces it. An unreadable file counts as absent, with a warning in the log: the
 //! time of day and the other members make up for it.

@@ -1,7 +1,4 @@
 //! Rate limit per network address.
-//!
-//! Owns: the time at which each address last passed, for a bounded number of addresses.
-//! Does not own: the messages and log lines that it limits.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

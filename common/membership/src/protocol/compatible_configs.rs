@@ -1,7 +1,4 @@
 //! LRU cache of cluster configurations that differ from a member's own and are compatible with it.
-//!
-//! Owns: the fingerprints of such configurations.
-//! Does not own: the comparison (`cluster_config`), exchanging configurations (`config_handshake`).
 
 use std::collections::VecDeque;
 

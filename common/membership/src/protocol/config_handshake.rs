@@ -1,8 +1,5 @@
 //! Exchange of cluster configurations between members that do not have the same one.
 //!
-//! Owns: when a member sends its configuration, which configurations are accepted, and when a refused member must stop.
-//! Does not own: the comparison (`cluster_config`), sending (`protocol`).
-//!
 //! A message under an unknown configuration is ignored. Its sender gets a challenge with the receiver's configuration, and
 //! replies with its own. If the two are compatible, both members store the other's fingerprint and accept each other's messages
 //! from then on.

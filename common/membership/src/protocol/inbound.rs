@@ -1,8 +1,7 @@
 //! Messages from other members.
 //!
-//! Owns: the reaction to each message. Some packets must not reach `foca`, which would handle them badly: those of members with
-//! this member's name, and of members whose clock went back.
-//! Does not own: the effect of all other packets (`foca`).
+//! Two kinds of packets must not reach `foca`, which would handle them badly: those of a member with this member's name, and those of a member whose clock went
+//! back.
 
 use super::{Lifecycle, MetricUpdate, Now, Protocol};
 use crate::failure::MembershipFailure;

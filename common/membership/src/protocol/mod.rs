@@ -1,8 +1,5 @@
 //! Gossip protocol without I/O: messages, timers and commands go in, actions come out.
 //!
-//! Owns: `foca`, announcements, this member's own identity, and the order of the actions.
-//! Does not own: sockets, files and waiting (`actor`), the view (`view`), the encoding of messages (`message`).
-//!
 //! Invariants:
 //! * A view with a new identity of this member is published before anything is sent under that identity.
 //! * This member never stops announcing itself, even if it knows others. `foca` falls silent for good if two sides take new

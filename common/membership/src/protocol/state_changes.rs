@@ -1,7 +1,4 @@
 //! Changes of this member's own identity.
-//!
-//! Owns: each change that `foca` does not make by itself: another state, leaving, and a later incarnation than others know.
-//! Does not own: the reaction of other members.
 
 use super::{CONFIRM_DELAY, Lifecycle, Now, Protocol, REJOIN_DELAY};
 use crate::event::MembershipEvent;

@@ -1,7 +1,4 @@
 //! Timers of `foca`.
-//!
-//! Owns: their order, by time and then by creation.
-//! Does not own: waiting (`actor`).
 
 use crate::wire::identity::Identity;
 use foca::Timer;

@@ -1,8 +1,5 @@
 //! Members that are present, suspect and failed.
 //!
-//! Owns: how the view follows from notifications of `foca`, from time, and from the remembered nodes.
-//! Does not own: failure detection (`foca`), files (`state_folder`), the time (an argument).
-//!
 //! Invariants:
 //! * The member itself is in its view exactly once, and never failed. While it is read-only, it is among the read-only nodes instead.
 //! * A node that `foca` declares down is suspect for a while. Then it is failed until it is active again or has left for good.

@@ -1,7 +1,4 @@
 //! Reasons for which a member drops a datagram.
-//!
-//! Owns: the reasons, and their names in metrics.
-//! Does not own: the checks (`seal`, `message`, `protocol`).
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DropReason {

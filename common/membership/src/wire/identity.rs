@@ -1,8 +1,5 @@
 //! Identity of a member in gossip.
 //!
-//! Owns: the identity, its encoding, and the precedence between two identities of one name.
-//! Does not own: the view (`view`).
-//!
 //! Invariants:
 //! * The name is the address that `foca` uses. A member that restarts at another network address replaces its earlier identity.
 //! * An identity is immutable. A member that changes its state takes a new identity, with a larger incarnation.

@@ -1,7 +1,4 @@
 //! Secret with which the members of a cluster seal their gossip.
-//!
-//! Owns: deriving the key from a text.
-//! Does not own: sealing (`seal`), reading the text from files and flags (the program).
 
 use sha2::{Digest as _, Sha256};
 use std::fmt;

@@ -1,7 +1,6 @@
 //! Messages between members.
 //!
-//! Owns: the kinds of messages and their encoding, `fingerprint of the configuration (8) | kind (1) | body`.
-//! Does not own: the seal around a message (`seal`), packets of `foca`, handling a message (`protocol`).
+//! A message is encoded as `fingerprint of the configuration (8) | kind (1) | body`.
 
 use crate::cluster_config::ClusterConfig;
 use crate::wire::seal::{MAX_SEALED_BYTES, SEAL_BYTES};

@@ -1,7 +1,4 @@
 //! Limits on texts that a member sends about itself.
-//!
-//! Owns: the longest address, version and cluster name, and the characters that they may have.
-//! Does not own: what the texts mean (`identity`, `cluster_config`).
 
 pub(crate) const MAX_ADDRESS_BYTES: usize = 128;
 pub(crate) const MAX_VERSION_BYTES: usize = 32;

@@ -1,7 +1,4 @@
-//! Replay protection for datagrams.
-//!
-//! Owns: one sliding window per incarnation of a sender.
-//! Does not own: encryption (`seal`).
+//! Replay protection for datagrams, with one sliding window for each incarnation of a sender.
 //!
 //! A datagram passes once, if it is among the latest 128 of its sender. Only the most recently active senders are tracked. A
 //! replayed datagram of an evicted sender, or from before this member started, passes. It is harmless, because `foca` ignores old

@@ -1,7 +1,6 @@
 //! Authenticated encryption of datagrams with the cluster key.
 //!
-//! Owns: the format of a datagram, `version | nonce prefix (16) | counter (8) | XChaCha20-Poly1305 of the message`.
-//! Does not own: the messages (`message`).
+//! A datagram is `version | nonce prefix (16) | counter (8) | XChaCha20-Poly1305 of the message`.
 //!
 //! Invariants:
 //! * No nonce is used twice: the prefix is random for each incarnation of a member, and its counter only grows.

@@ -1,7 +1,4 @@
 //! In-memory network and clusters on it, in virtual time.
-//!
-//! Owns: delay, loss, duplication, reordering and partitions, all drawn from a seed; starting and stopping members.
-//! Does not own: the expectations.
 #![allow(dead_code, reason = "the traffic example uses only a part")]
 
 use bytes::Bytes;

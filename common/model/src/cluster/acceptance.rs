@@ -1,8 +1,5 @@
 //! Rules by which the nodes of a cluster accept events, now and recently.
 //!
-//! Owns: the age that an accepted event can have, the time for which repetitions are recognised, and the rules that a first attempt may have met.
-//! Does not own: applying rules to events (`split`, `time_filter`), exchanging and storing them (`tidemark-node`).
-//!
 //! Settings change node by node, and events that were accepted under the old ones are still on their way: in spools, in retries, and in the
 //! journals of absent nodes. So a node's own settings do not say what the cluster may have acknowledged.
 

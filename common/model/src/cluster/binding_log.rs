@@ -1,8 +1,5 @@
 //! Bindings of sites to regions over time.
 //!
-//! Owns: the events that a region may lack because a binding has changed.
-//! Does not own: the current bindings (`region`), storing the records (`tidemark-history`).
-//!
 //! A region gets the blocks of a bound site without its events. Afterwards both regions cover the same blocks, so no comparison finds these
 //! events again. Only this log tells that they are missing.
 

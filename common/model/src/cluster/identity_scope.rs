@@ -1,8 +1,5 @@
 //! Scopes of identities: the sites that a producer, a number or a key belongs to.
 //!
-//! Owns: the identity under which a block is stored, given the one that its sender chose.
-//! Does not own: the choice of the scope (nodes), identities of events with ids, which have their site already (`derived_id`).
-//!
 //! Invariant: a stored identity is a strong hash of its scope, so a sender cannot reach the identities of another scope.
 
 use crate::data::blocks::block::{BlockId, ProducerId};

@@ -1,7 +1,4 @@
 //! Members of a cluster.
-//!
-//! Owns: names, roles and states of members, and the view that one member has of the cluster.
-//! Does not own: discovery and failure detection (`tidemark-membership`), consequences for shards (`placement`).
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,9 +1,5 @@
 //! Shards that a node may answer for, and comparisons that are due before it may.
 //!
-//! Owns: the consequences of views and placements for one node: shards that it gains and loses, the peers that each shard was
-//! compared with, and the end of joining and leaving.
-//! Does not own: comparing and moving blocks (`node`), placement (`placement`).
-//!
 //! A comparison makes answers complete for this reason. A block is acknowledged only when all its receivers took it. A node takes a block
 //! only if the sender names all owners that this node knows. It replies to a comparison only if it knows the other node as an owner. From
 //! then on, it takes no block that the other node does not get. So a node that compared with all peers, and pulled what it lacked, has every

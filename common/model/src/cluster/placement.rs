@@ -1,8 +1,5 @@
 //! Owners of each shard.
 //!
-//! Owns: the pure function from a view to owners.
-//! Does not own: members and views (`member`), discovery and failure detection (`tidemark-membership`).
-//!
 //! Rendezvous hashing (Thaler and Ravishankar, 1998): each node ranks all shards, and the nodes that rank a shard highest own it.
 //! Every member computes the same placement from the same view. A node that joins or leaves moves only its own shards. A node's
 //! ranks are a random permutation instead of random numbers, so that no node has better ranks than another. This halves the

@@ -1,7 +1,4 @@
 //! Refusal of a site that exceeds a quota.
-//!
-//! Owns: the names of a quota, and the error for a site that has used it up.
-//! Does not own: the quotas and their usage (nodes, coordinators), counting rates (`rates`).
 
 pub mod fair_tables;
 

@@ -1,7 +1,4 @@
-//! Rate limits per sender, site or caller.
-//!
-//! Owns: a token bucket for each key.
-//! Does not own: the keys and the units, the reply to a key that exceeds its limit (edges, nodes, coordinators).
+//! Rate limits per sender, site or caller, with a token bucket for each key.
 //!
 //! A bucket fills at the key's rate, up to a burst. A request succeeds while the bucket is above zero, and takes its whole
 //! amount. The level may drop below zero, so that a large request is possible and paid for afterwards. A full bucket equals that

@@ -1,7 +1,4 @@
 //! Regions: clusters with a store each that hold the same events.
-//!
-//! Owns: their names, the sites that are bound to one of them, and the part of a block that may leave its region.
-//! Does not own: the exchange (`tidemark-node`), the choice of a region for a query (`tidemark-coordinator`).
 
 use crate::cluster::member::NodeId;
 use crate::data::blocks::block::DecodedBlock;

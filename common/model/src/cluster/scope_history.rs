@@ -1,8 +1,5 @@
 //! Scopes under which the cluster may have stored the first attempt of a batch or block.
 //!
-//! Owns: the moment from which a cluster scopes identities, and the sites of the tokens that have sent blocks.
-//! Does not own: scopes (`identity_scope`), exchanging and storing this history, looking for blocks (`tidemark-node`).
-//!
 //! A data folder can have blocks with unscoped identities, and a spool can still hold the same blocks. The folder then tells the moment from
 //! which identities are scoped. A stored moment holds even if it is still to come: the other regions have it too, and a block that reaches two
 //! regions counts once only if both give it the same identity.

@@ -1,8 +1,5 @@
 //! Sessions that people have signed out of.
 //!
-//! Owns: the set that coordinators, nodes and the store share, its limits, and the text of a sign-out.
-//! Does not own: sessions (`tidemark-signin`), the exchange (`tidemark-coordinator`), the objects (`tidemark-node`).
-//!
 //! Invariants:
 //! * Sets merge in any order, so members need no agreement.
 //! * Eviction never makes a session valid again: a full set also ends all sessions that are older than its oldest sign-out.

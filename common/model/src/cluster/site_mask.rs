@@ -1,8 +1,7 @@
 //! Approximate set of sites.
 //!
-//! Owns: a set of sites in 64 bytes. It may seem to contain more sites than were added, never fewer.
-//! Does not own: its use. Nodes report changed sites to coordinators with it (`tidemark-node`), so that queries for other sites
-//! are not repeated.
+//! The set takes 64 bytes. It may seem to contain more sites than were added, never fewer. Nodes report changed sites with it, so that coordinators do not
+//! repeat the queries of other sites.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -1,8 +1,5 @@
 //! The memory and time that a query may use, as scans see them.
 //!
-//! Owns: counting the bytes of a growing structure, and reserving them in steps.
-//! Does not own: budgets, clocks, and the reason for a stop (the caller's [`Limiter`]).
-//!
 //! Invariant: work that is refused memory is stopped. Its results are incomplete, and the caller must drop them.
 
 use std::fmt;

@@ -1,8 +1,5 @@
 //! Local days, weeks and months.
 //!
-//! Owns: time zones, first days of weeks, the calendars of sites, and the arithmetic of local dates.
-//! Does not own: the time steps of a query (`query::steps`), rows of days (`tidemark-history`).
-//!
 //! Invariants:
 //! * The steps of a calendar follow each other without gap or overlap, also if clocks change at midnight or a date is skipped.
 //! * Each step starts with a bucket. Offsets from UTC are multiples of 15 minutes today. If one was not, as before 1972, its steps

@@ -1,7 +1,4 @@
 //! Single events, as senders write them.
-//!
-//! Owns: reading posts, the limits of a valid event, and the reasons for a rejection.
-//! Does not own: the meaning of URLs and headers (`web`), batches by column (`blocks`).
 
 pub mod event;
 pub mod event_id;

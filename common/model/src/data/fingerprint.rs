@@ -1,8 +1,5 @@
 //! Schema fingerprints: a few bytes that show whether the schemas of two members are compatible.
 //!
-//! Owns: the hashes of names and definitions, their binary form, and the comparison.
-//! Does not own: schemas (`schema`), the handling of incompatible members (membership).
-//!
 //! Two schemas are compatible if every name that both have is defined alike. A name that only one of them has is no conflict, so a dimension or a
 //! measure can be added member by member.
 

@@ -1,7 +1,4 @@
 //! Frames, the columns in memory that queries read. Begin at [`shard`].
-//!
-//! Owns: applying blocks to a shard, its columns and dictionaries, and the aggregates that merge.
-//! Does not own: the encoding of blocks (`blocks`), scans (`query::scan`).
 
 pub mod active;
 pub mod cardinality;

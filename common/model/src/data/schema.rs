@@ -1,8 +1,5 @@
 //! Schema of a cluster: the dimensions and measures that frames keep.
 //!
-//! Owns: the schema, its text form, and its validation.
-//! Does not own: storing and merging measures (`measure`).
-//!
 //! A new dimension or measure is one line of configuration. Frames and files store the names of their columns, so each can have another schema.
 
 mod lists;

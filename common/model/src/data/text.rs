@@ -1,7 +1,7 @@
 //! Texts of senders, as people see them.
 //!
-//! Owns: the characters that break a line or change the direction of the text after them, called *marks* here.
-//! Does not own: stored texts, and those in answers for programs. They stay as they were sent.
+//! A *mark* is a character that breaks a line or changes the direction of the text after it. Stored texts and texts in answers for programs stay as they were
+//! sent.
 //!
 //! `tests/data/shown-texts.json` has the cases that the dashboard shares.
 

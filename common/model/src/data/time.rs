@@ -1,7 +1,6 @@
 //! Event times, buckets, and the time steps of answers.
 //!
-//! Owns: the units of time, the assignment of times to buckets, and parsing.
-//! Does not own: the current time. It is an argument, or comes from a [`Clock`]. Local days (`calendar`).
+//! The current time is an argument, or comes from a `Clock`.
 
 use super::calendar::Calendar;
 use super::excerpt::quoted;

@@ -1,7 +1,4 @@
-//! Encodings that blocks, partials and sketches share.
-//!
-//! Owns: columns of little-endian integers of one width, varints, and the fields of protobuf messages.
-//! Does not own: the meaning of the numbers.
+//! Encodings that blocks, partials and sketches share: columns of little-endian integers, varints, and protobuf fields.
 
 use bytes::Bytes;
 use prost::encoding::{DecodeContext, WireType, skip_field};

@@ -1,7 +1,4 @@
 //! Converts a merged partial into the answer for the user.
-//!
-//! Owns: order and limit, and the columns of an answer.
-//! Does not own: which shards answered (the coordinator adds that to the facts).
 
 pub(super) mod bounds;
 mod ranking;

@@ -1,7 +1,4 @@
-//! Differences between two answers to the same query.
-//!
-//! Owns: computing and applying changes, and resume tokens, by which any coordinator recognises an earlier answer.
-//! Does not own: when an answer is updated (`tidemark-coordinator`), the answers (`answer`).
+//! Differences between two answers to the same query, and the resume tokens by which a coordinator recognises an earlier answer.
 //!
 //! A row's key is its time and groups. These are the leading texts of the row, because numbers are never texts. Unchanged rows
 //! keep their order, because the order of an answer depends on its rows alone.

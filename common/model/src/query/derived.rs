@@ -1,8 +1,5 @@
 //! Measures that are computed from several others at the end of a query.
 //!
-//! Owns: their formulas, the query for the measures that they need, and the answer with their numbers.
-//! Does not own: the measures of the schema (`schema`), ordering and cutting rows (`partial`).
-//!
 //! Differences and ratios do not merge, so nodes send the sums. A schema has a derived measure if it has the sums. A measure of the schema with the
 //! same name takes precedence. A query may also divide any two counts, sums or numbers of visitors.
 

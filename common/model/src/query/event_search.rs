@@ -1,7 +1,4 @@
 //! Search for single events.
-//!
-//! Owns: valid searches, cursors, and the order of the found events.
-//! Does not own: the events of a block (`block`), collecting the newest ones (`newest`), reading journals and segments.
 
 mod block;
 mod newest;

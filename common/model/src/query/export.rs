@@ -1,8 +1,5 @@
 //! Exports of any number of rows, page by page.
 //!
-//! Owns: splitting a query into pages that are small enough for one answer and together have each row once, and judging their answers.
-//! Does not own: answering the pages, the file format.
-//!
 //! The first page is the query itself. A page with too many rows, or that takes too long, is dropped and replaced by smaller ones: each has
 //! a part of the values of one group ([`ValuePart`]). So a small export keeps the order of the query, and a large one needs the memory of
 //! one page.

@@ -1,7 +1,4 @@
 //! Rows for time steps without events, so that a series has no gaps.
-//!
-//! Owns: the steps and groups that get such a row.
-//! Does not own: the numbers of a row without events (`statistic`).
 
 use super::Query;
 use super::answer::size::row_bytes;

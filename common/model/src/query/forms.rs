@@ -1,7 +1,6 @@
 //! Filters on the dimensions of a story, whose values have two forms.
 //!
-//! Owns: matching a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions.
-//! Does not own: the normal forms (`data::story`), groups, which show values as they are stored.
+//! A filter matches a value as it was sent (`By Ann Lee`) with its normal form (`Ann Lee`), in both directions. Groups show values as they are stored.
 //!
 //! A stored event has the text that its server sent, or the normal form of that text. Saved filters name either.
 

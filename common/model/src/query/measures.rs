@@ -1,7 +1,4 @@
 //! Measures as queries write them: `views`, `load_ms.p95`, `sum(revenue_cents, purchase)`.
-//!
-//! Owns: their syntax, and errors that name the valid forms.
-//! Does not own: the functions (`schema`), computing ratios (`derived`).
 
 use super::derived::DerivedMeasure;
 use super::similar::did_you_mean;

@@ -1,7 +1,4 @@
-//! Steps of one minute.
-//!
-//! Owns: the range in whole minutes, and the steps within a bucket.
-//! Does not own: the minute of an event (`frame::events` in memory, `tidemark-history` in tables).
+//! Queries with steps of one minute.
 //!
 //! Such a query selects its data like one with steps of five minutes, and then divides each bucket.
 

@@ -1,8 +1,5 @@
 //! Mergeable parts of an answer.
 //!
-//! Owns: rows keyed by time step and groups, with measures and facts that merge, and their encoding.
-//! Does not own: reading the rows (`scan`), the numbers computed from them (`answer`).
-//!
 //! Invariant: merging is commutative and associative. The same parts give the same answer in any order.
 
 mod facts;

@@ -1,8 +1,5 @@
 //! Scans frames into a partial.
 //!
-//! Owns: the passes over some frames.
-//! Does not own: choosing the frames (`tidemark-node`), their step and period (`part`), the target rows (`rows`), merging (`partial`).
-//!
 //! One pass reads everything: [`scan_all`]. The first rows of many take two passes, if the caller has all rows of their groups. The first one finds these
 //! rows with the measure that orders them: [`UrlSums`] for pages, [`scan_order_untruncated`] and [`winners`] for all others.
 //! [`scan_winners`] reads the other measures. These functions have no limits. A node uses [`RowScan`], which can stop.

@@ -1,7 +1,4 @@
 //! Statistics that queries compute from measures.
-//!
-//! Owns: the number that a statistic is, and the order of rows by it.
-//! Does not own: measures (`measure`), answers (`answer`).
 
 use crate::data::frames::measure::MeasureColumn;
 use crate::query::Statistic;

@@ -1,8 +1,5 @@
 //! Time steps of a query, and the earlier range that it is compared with.
 //!
-//! Owns: the step that a bucket counts in, and the distance between both ranges in local time.
-//! Does not own: local dates (`data::calendar`), the estimate for the open bucket (`versus`).
-//!
 //! Invariant: each bucket of a range counts in exactly one step, also if clocks change.
 
 use super::Query;

@@ -1,8 +1,5 @@
 //! Questions about stories and goals, which nodes do not know.
 //!
-//! Owns: their syntax, the plain queries that they need, and their answers from those of the plain queries.
-//! Does not own: asking (`tidemark-coordinator`), the rule that chooses the facts of a page.
-//!
 //! The facts of pages ([`fields`]) take up to three steps, from the cheapest: [`labels`] for the pages that an answer lists, a [`selection`] of pages
 //! in the place of a filter, and [`regroup`] for the rest. A [`goal`] needs its [`conversions`], and the visitors whom it could [`reach`].
 //! Questions about all pages of a site take the facts from the views ([`agreement`], [`bylines`], [`counts`]), and look up only the [`corrections`].

@@ -1,8 +1,5 @@
 //! Truncation of lists while their data is still being read.
 //!
-//! Owns: the time steps that can be cut to their first rows after some days were read.
-//! Does not own: the choice of the first rows (`partial`), the order of reading (`tidemark-node`).
-//!
 //! Invariant: a step is cut only when no unread day can add to it, in the range or in the earlier range of a comparison.
 
 pub(super) mod shortlist;

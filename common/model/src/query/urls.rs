@@ -1,8 +1,5 @@
 //! Filters on URLs.
 //!
-//! Owns: the stored URLs that a filter matches, for queries, searches and destinations.
-//! Does not own: the canonical form (`data::canonical`), conditions on a part of a URL (`pattern`), finding stored parameters (`lookup`).
-//!
 //! * A whole address selects a page of the site with its host. On other sites it selects only URLs that are stored with that host.
 //! * A URL with parameters selects the page with these parameters if senders keep them (`lookup`). Otherwise it loses the parameters that events lose.
 

@@ -1,8 +1,5 @@
 //! Comparison of the open bucket.
 //!
-//! Owns: the earlier numbers of a range that has not ended, up to the same point in the earlier period.
-//! Does not own: the buckets that are compared ([`Query::versus_range`]).
-//!
 //! The earlier range has only whole buckets, because closed buckets do not keep the times of their events. [`Query::versus_range`] ends
 //! with the last bucket that has ended, so a range until now has up to five minutes more than the earlier one. A second query, the
 //! [probe](Query::versus_probe), includes the earlier bucket of the open one. [`add_open_bucket`] interpolates between both numbers.

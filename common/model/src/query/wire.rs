@@ -1,7 +1,4 @@
 //! Queries on the wire.
-//!
-//! Owns: parsing them, their defaults, and errors that name the field and the valid values; encoding them.
-//! Does not own: the meaning of queries (`query`), the conditions of filters (`filters`).
 
 mod filters;
 #[cfg(test)]

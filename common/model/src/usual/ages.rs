@@ -1,8 +1,5 @@
 //! Stories beside others at the same age.
 //!
-//! Owns: the pages that are judged by age, the queries for their views and for a sample, and their rows.
-//! Does not own: the comparison (`sample`), the facts of pages.
-//!
 //! Invariants:
 //! * The views of a story have no influence on its place in a sample.
 //! * Each query is about the stories of one day of UTC, and all but the last hour of it has ended. So most answers are reused for days.

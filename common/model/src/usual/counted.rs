@@ -1,6 +1,6 @@
 //! Days on which a site was counted.
 //!
-//! Owns: the only decision whether a period is a basis for a comparison, for the usual and for any other `versus`.
+//! Only this module decides if a period is a basis for a comparison, for the usual and for any other `versus`.
 //!
 //! No record says when a site had its tracker, so its views must tell. A trial before the launch and an outage look alike: they have a small part
 //! of the views of other days.

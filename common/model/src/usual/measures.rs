@@ -1,6 +1,4 @@
-//! Measures as the rule sees them.
-//!
-//! Owns: the scale of each measure, its good direction, and the further measures that count the events behind it.
+//! Properties of measures for the comparison with the usual: their scale, their good direction, and the counts behind them.
 
 use super::columns::named_number;
 use super::rule::lumps::{Amounts, PERCENTILES};

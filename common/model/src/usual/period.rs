@@ -1,8 +1,5 @@
 //! A period beside the same local times of earlier weeks.
 //!
-//! Owns: the queries for these weeks, and the partners of each total and time step.
-//! Does not own: the days that are a basis (`counted`), steps that are added up (`sums`).
-//!
 //! Invariant: the queries for earlier weeks stay the same for at least a step or five minutes, so that all readers can share their answers.
 
 use super::columns::{is_complete, is_truncated, text, texts, time};

@@ -1,8 +1,5 @@
 //! The rule that tells a difference from chance.
 //!
-//! Owns: the usual range of a number, and its verdict.
-//! Does not own: the choice of the numbers that it is compared with.
-//!
 //! A count of `n` events varies by `√n`, or by more if they come in [`lumps`]. Its level drifts by some percent from day to day. The usual range covers both, and the error of the
 //! median. A few weeks are too few to measure that spread, so they only widen the range, if they clearly vary by more.
 //!

@@ -1,8 +1,5 @@
 //! The stories of a week, with which a story is compared.
 //!
-//! Owns: the choice of a story's peers, and the allowance for the hours in which each was out.
-//! Does not own: the queries and the answer (`ages`).
-//!
 //! A story's *exposure* is the site's ordinary traffic since its publication, weighted by the interest that stories have at each age. The views
 //! of each peer are scaled to the exposure of the judged story. Ordinary traffic is that of the hour of day over the whole week: the actual traffic
 //! would hold a story's own success against it.

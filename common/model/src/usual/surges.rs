@@ -1,8 +1,5 @@
 //! The usual for alerts: views of the last seconds or minutes that are far from those of the last week.
 //!
-//! Owns: the usual rate of a subject, the noise of the site, and the test against chance.
-//! Does not own: the queries for the past, incidents (`tidemark-alerts`).
-//!
 //! A verdict may be chance on one day in twenty, and needs three weeks. An alert is tested billions of times a year, and works after one week.
 //! Invariant: beside the same usual number, views that are far from usual also get the verdict `better` or `weaker`.
 //!

@@ -1,7 +1,4 @@
 //! Numbers of earlier weeks, by group and time.
-//!
-//! Owns: the weeks that count for a group.
-//! Does not own: their queries (`period`).
 
 use super::Reason;
 use super::columns::{is_complete, is_truncated, texts, time};

@@ -1,8 +1,5 @@
 //! Callers and their permissions.
 //!
-//! Owns: checking a caller's permission for a site, and the error if it is missing.
-//! Does not own: authentication (`layer`, `keyring`), the site of a request (its handler).
-//!
 //! The error does not depend on whether the site exists.
 
 use crate::access::token::{Scope, TokenId};

@@ -1,7 +1,6 @@
 //! Valid tokens.
 //!
-//! Owns: looking up tokens, and following the token file and the settings of owners. A new, revoked or expired token takes effect within two seconds.
-//! Does not own: the format of the file (`token_file`), the permissions of a token (`caller`).
+//! A new, revoked or expired token takes effect within two seconds.
 
 use super::caller::Sites;
 use super::token::Scope;

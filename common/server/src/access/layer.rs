@@ -1,7 +1,4 @@
 //! Layer that authenticates all requests.
-//!
-//! Owns: finding the caller, and refusing requests without permission, in the protocol of the caller.
-//! Does not own: the permission of each route (`routes`), sites (handlers).
 
 use crate::access::caller::{Caller, Forbidden, Grant};
 use crate::access::keyring::{Keyring, TokenRejection};

@@ -1,6 +1,6 @@
 //! Counter of refused requests, by reason.
 //!
-//! Owns: the counter. Its labels are fixed: no text of a caller becomes one.
+//! The labels are fixed: no text of a caller becomes a label.
 
 use crate::access::caller::Forbidden;
 use crate::access::keyring::TokenRejection;

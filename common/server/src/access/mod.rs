@@ -1,9 +1,5 @@
 //! Authentication and authorization.
 //!
-//! Owns: tokens and the file with their hashes, permissions, and the layer that checks them before a
-//! request is served.
-//! Does not own: certificates and handshakes (`tls`), the site of a request (its handler asks [`Caller`]).
-//!
 //! ```text
 //! request -> layer -- permission that the route declares (requirement)
 //!              |  '-- caller: a member (TLS), or a token -> keyring <- token file

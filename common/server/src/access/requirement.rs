@@ -1,7 +1,4 @@
 //! Permissions that routes require.
-//!
-//! Owns: the kinds of permissions, and checking a caller against one.
-//! Does not own: the permission of each route (its declaration, see `routes`), sites (handlers), authentication (`layer`).
 
 use crate::access::caller::{Caller, Forbidden};
 use crate::access::token::Scope;

@@ -1,7 +1,4 @@
 //! Authentication of people, whose browsers send no token.
-//!
-//! Owns: the trait that the layer calls for a request without a token, and the reasons for a rejection.
-//! Does not own: cookies, providers and groups (`tidemark_signin`).
 
 use crate::access::Requirement;
 use crate::access::caller::Grant;

@@ -1,8 +1,5 @@
 //! Tokens.
 //!
-//! Owns: their text, ids and scopes, and the hash that is stored in place of the text.
-//! Does not own: storing hashes (`token_file`), the validity of a token (`keyring`).
-//!
 //! A token is `tmk_<id>_<secret>`. The id is public: lists show it, and it identifies a token to revoke. The secret has 256
 //! random bits. They cannot be guessed, so a plain SHA-256 is sufficient.
 

@@ -1,7 +1,6 @@
 //! Token file.
 //!
-//! Owns: its format (TOML), reading and changing it. Changes are serialized by a lock and replace the file atomically.
-//! Does not own: the tokens that are valid now (`keyring`).
+//! The file is TOML. A change takes a lock and replaces the file atomically.
 //!
 //! The file contains only hashes, so its readers cannot use the tokens. Revoked tokens stay in it, and thus in lists, until they
 //! are deleted by hand.

@@ -1,7 +1,4 @@
 //! Datagrams: small messages that may be lost, duplicated or reordered.
-//!
-//! Owns: the trait, and its implementation for UDP.
-//! Does not own: their contents and encryption (`tidemark-membership`).
 
 use bytes::Bytes;
 use std::io;

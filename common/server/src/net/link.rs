@@ -1,8 +1,6 @@
 //! Connections to members.
 //!
-//! Owns: one multiplexed connection per address, opened on first use and again after a failure, with TLS and credentials if
-//! configured.
-//! Does not own: requests and their timeouts, certificates (`tls`), the permissions of a token.
+//! Each address has one multiplexed connection, which opens on first use and again after a failure.
 
 use crate::net::tls::ClientTls;
 use dashmap::DashMap;

@@ -1,9 +1,5 @@
 //! HTTP server on one port.
 //!
-//! Owns: accepting connections, how many there may be, and closing them all at the end.
-//! Does not own: the protocols on a connection (`connection`), which connections are idle (`table`), the routes, metrics of connections
-//! (`crate::telemetry`).
-//!
 //! There is always a permit for short requests. Up to [`Limits::connections`] connections may have open streams ([`limit_streams`],
 //! [`RequestConnection::open_stream`]). A quarter as many are accepted beyond that; when half of these are taken, the connections that
 //! have been idle longest are closed.

@@ -1,7 +1,4 @@
 //! Stream of an accepted connection, with or without TLS.
-//!
-//! Owns: the stream, and the identity of the peer.
-//! Does not own: handshakes (`tls`), the permissions of the peer.
 
 use crate::net::tls::MemberTls;
 use std::io;

@@ -1,7 +1,6 @@
 //! The process's limit on open files, and the connections that fit in it.
 //!
-//! Owns: raising the soft limit to the hard one, and lowering limits on connections that exceed it.
-//! Does not own: limits on connections (settings), counting connections (`server`).
+//! The process raises its soft limit to the hard one, and lowers each limit on connections that does not fit.
 
 use crate::net::listener::Limits;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

@@ -1,7 +1,4 @@
 //! Port that a server is given.
-//!
-//! Owns: the ways to give it: an address, an open listener, or a callback that takes the services.
-//! Does not own: the services.
 
 use axum::Router;
 use std::fmt;

@@ -1,8 +1,5 @@
 //! TLS between members, and between clients and members.
 //!
-//! Owns: the folder with certificates and its hot reload, handshakes on both sides, and telling members from other peers.
-//! Does not own: the permissions of members (`access`), creating certificates (the program).
-//!
 //! The cluster's CA signs the certificates of members. They are valid for [`MEMBER_NAME`], beside the names of the host. Members
 //! and clients trust such a certificate at any address, because addresses change and only the CA makes a member. They also trust
 //! a certificate of the CA for the host's own name.

@@ -1,8 +1,5 @@
 //! Other regions, as nodes and coordinators see them.
 //!
-//! Owns: the settings of regions, and following the nodes of another region (`watcher`).
-//! Does not own: the exchange of events (`tidemark-node`), queries to another region (`tidemark-coordinator`).
-//!
 //! Regions share no gossip and no store. A member of one region calls the nodes of another with its own certificate.
 
 mod protocol;

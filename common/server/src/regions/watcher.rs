@@ -1,7 +1,4 @@
 //! Follows the nodes of another region.
-//!
-//! Owns: polling their placement, checking that the settings of both regions fit together, and the connections to the nodes.
-//! Does not own: any other call to them.
 
 use super::check_protocol;
 use crate::log_throttle::LogThrottle;

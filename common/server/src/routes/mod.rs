@@ -1,8 +1,5 @@
 //! Tables of routes.
 //!
-//! Owns: the way from a declared route to a served one, and the routes that every server has.
-//! Does not own: checking a permission (`access`), the routes of a server (its crate).
-//!
 //! Invariant: a handler enters a table only together with its permission. The router, the OpenAPI description and all lists of routes are made
 //! from the table.
 

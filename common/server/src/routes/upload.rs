@@ -1,8 +1,5 @@
 //! Memory of requests that are still arriving.
 //!
-//! Owns: the share of a caller, and following the messages in the body of a gRPC call.
-//! Does not own: the size of the budget, and the memory of decoded requests (the servers).
-//!
 //! A request pays for the bytes that have arrived, so a slow one costs little. Its site is not known yet. Large and small requests have separate
 //! shares, so that a flood of large ones leaves room even if callers have no tokens that tell them apart.
 

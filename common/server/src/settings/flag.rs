@@ -1,7 +1,4 @@
 //! Flags in the rows of a table of settings.
-//!
-//! Owns: the kinds of flags, and the conversion between a field and an argument of clap.
-//! Does not own: the spelling of values (`values`).
 
 use super::{Setting, values};
 use clap::builder::{EnumValueParser, PathBufValueParser, TypedValueParser, ValueParserFactory};

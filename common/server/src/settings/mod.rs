@@ -1,8 +1,4 @@
 //! Tables of settings: one row yields a field, its default, its flag and its help.
-//!
-//! Owns: the form of a table ([`settings!`](crate::settings!)), and its translation into arguments of clap.
-//! Does not own: the settings (the `config` of each server, and `cli`); environment variables, files and pages, which `cli` derives from
-//! the arguments.
 
 mod flag;
 pub mod values;

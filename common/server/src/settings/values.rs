@@ -1,7 +1,4 @@
 //! Spelling of durations, sizes, addresses and networks in settings.
-//!
-//! Owns: their parsers, whose errors show valid values, and their formats.
-//! Does not own: values that only one setting has (its table).
 
 use ipnet::IpNet;
 use std::net::SocketAddr;

@@ -1,7 +1,4 @@
 //! Layers that count incoming requests.
-//!
-//! Owns: the layers around gRPC services and HTTP routes, and the body that reports the end of a call.
-//! Does not own: the metrics (`requests`), spans (`trace`).
 
 use crate::telemetry::methods::{MethodTable, OTHER};
 use crate::telemetry::requests::{ActiveCall, CallMetrics, HttpMetrics};

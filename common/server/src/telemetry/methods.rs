@@ -1,8 +1,5 @@
 //! Methods that calls are counted under.
 //!
-//! Owns: the list of gRPC methods, from the services' descriptors.
-//! Does not own: counting (`requests`).
-//!
 //! A call to any other path counts as `other`, so that invented paths create no time series.
 
 use prost::Message as _;

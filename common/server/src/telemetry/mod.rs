@@ -1,9 +1,5 @@
 //! Metrics and traces that every server has.
 //!
-//! Owns: metrics of the process (memory, CPU time, open files), of connections, and of requests by method and outcome; spans of requests
-//! across members, if a collector is configured; gRPC health and reflection.
-//! Does not own: the metrics of nodes, coordinators and membership, the registry (given), logs (the program).
-//!
 //! No metric is per event, site or URL. A request counts once, however many events it contains. Labels come from lists that are fixed when
 //! the process starts.
 

@@ -1,8 +1,6 @@
 //! Export of spans to a collector that speaks OTLP over HTTP.
 //!
-//! Owns: batches of spans in a bounded queue. Spans are dropped when it is full. The exporter retries a failed batch, and a lost
-//! one is logged.
-//! Does not own: the spans (`trace`).
+//! Spans wait in a bounded queue, and are dropped when it is full. The exporter retries a failed batch, and logs a lost one.
 
 use crate::log_throttle::LogThrottle;
 use crate::telemetry::trace::Tracing;

@@ -1,7 +1,4 @@
 //! Traces of calls to other members.
-//!
-//! Owns: passing the trace context on, and a span for each call.
-//! Does not own: connections (`crate::net::link`).
 
 use crate::net::link::{AddressError, Connect, Link, LinkError};
 use crate::telemetry::incoming::{CallBody, code};

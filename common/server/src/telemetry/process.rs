@@ -1,8 +1,5 @@
 //! Metrics of the process.
 //!
-//! Owns: reading version and resource usage from the system whenever metrics are scraped.
-//! Does not own: limits on resources.
-//!
 //! The names are those of Prometheus' own clients, so that existing dashboards show them.
 
 use crate::metrics::{MetricGroup, Row};

@@ -1,7 +1,4 @@
 //! Metrics of connections, gRPC calls and HTTP requests.
-//!
-//! Owns: the metrics, and counting a request at its end, however it ends.
-//! Does not own: observing requests (`incoming`), the list of methods (`methods`).
 
 use crate::http_error::code_name;
 use crate::metrics::{Counter, Family, Gauge, Histogram, Raised};

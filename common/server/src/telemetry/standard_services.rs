@@ -1,7 +1,4 @@
 //! Standard gRPC services that every server has: health and reflection.
-//!
-//! Owns: health as the server's readiness check has it, for all services alike; reflection in both versions that clients ask for.
-//! Does not own: what makes a server ready (given).
 
 use crate::access::Requirement;
 use crate::routes::{Call, GrpcServices};

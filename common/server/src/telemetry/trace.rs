@@ -1,9 +1,5 @@
 //! Distributed traces.
 //!
-//! Owns: reading the trace context (W3C `traceparent`) of requests, passing it on with the requests that they cause, and a span
-//! for each request if a collector is configured.
-//! Does not own: the export of spans (`otlp`), observing requests (`incoming`, `outgoing`).
-//!
 //! There is no global state: each server is given a [`Tracing`]. Trace contexts are passed on even without a collector, so that a
 //! trace does not end at such a member. There are no spans for single events or messages between actors.
 

@@ -1,8 +1,5 @@
 //! Budgets of bytes or permits, with a share for each owner.
 //!
-//! Owns: the use of a budget, in total and by owner, and the rule that admits more.
-//! Does not own: the sizes of budgets, estimates of memory, the replies to refused callers.
-//!
 //! An owner may hold its [`Share`] of what the others leave. So a site that is alone gets most of a budget, and several greedy ones still
 //! leave room for a modest one. Nothing waits, so reservations that grow cannot block each other.
 

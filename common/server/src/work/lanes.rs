@@ -1,8 +1,5 @@
 //! Threads that the requests of several owners share fairly.
 //!
-//! Owns: the number of computations that run at a time, and their order.
-//! Does not own: ending a computation that has begun (its caller).
-//!
 //! Each request queues its computations in a [`Lane`]. A free thread goes to the owner that has the fewest, and there to the lane that has
 //! the fewest. Computations can be long, so a lane or an owner without a thread may also use some beyond the number of cores.
 

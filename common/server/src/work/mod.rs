@@ -1,7 +1,4 @@
 //! Computations that would block the async runtime.
-//!
-//! Owns: the thread on which they run.
-//! Does not own: their number and their memory (its callers, with a [`budget`]).
 
 pub mod budget;
 #[cfg(feature = "cache")]

@@ -1,7 +1,4 @@
 // Clusters of real processes for browser tests.
-//
-// Owns: starting, killing and restarting members on free ports, and sending events.
-// Does not own: pages and assertions (*.spec.ts).
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";

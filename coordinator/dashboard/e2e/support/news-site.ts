@@ -1,6 +1,4 @@
 // A news site with the tracker, served over HTTPS for browser tests.
-//
-// Owns: its pages and content policies, the proxy to the edge, and its own count of followed links.
 
 import { execFileSync } from "node:child_process";
 import { type IncomingMessage, type ServerResponse, request } from "node:http";

@@ -1,7 +1,4 @@
 // Certified provider of OpenID Connect (`oidc-provider`) for browser tests.
-//
-// Owns: its accounts, its one client, and its page for signing in.
-// Does not own: the settings of the dashboard (sign-in.spec.ts).
 
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { type IncomingMessage, type Server, type ServerResponse, createServer } from "node:http";

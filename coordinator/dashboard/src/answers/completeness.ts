@@ -1,6 +1,6 @@
 // Completeness of the answers that a view shows.
 //
-// Owns: the only decision whether data is missing, and its words. Does not own: how it looks (facts.tsx).
+// Only this module decides if data is missing.
 
 import { Cause } from "../gen/tidemark/v1/query_pb";
 import type { Answer, Answers } from "../live";

@@ -1,6 +1,4 @@
 // Files that the page saves: their names, and tables as CSV.
-//
-// Does not own: the buttons (export.tsx), headings and units (spreadsheet.ts).
 
 import type { Scope } from "../queries";
 import { datesOf } from "../state/ranges";

@@ -1,6 +1,4 @@
 // Rows of answers as people read them: with headlines, the words of the screen, and units that need no conversion.
-//
-// Does not own: the CSV format and its protection against formulas (saved-file.ts).
 
 import { own } from "../data/own";
 import type { Scope } from "../queries";

@@ -1,7 +1,4 @@
 // Applies changes to answers, as specified in `docs/live.md`.
-//
-// Owns: the new rows that follow from a change.
-// Does not own: receiving changes (stream.ts).
 
 import { create } from "@bufbuild/protobuf";
 import {

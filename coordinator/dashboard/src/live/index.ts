@@ -1,7 +1,4 @@
 // Live queries for views.
-//
-// Owns: the client, and the hook that provides answers to a view.
-// Does not own: the stream (stream.ts).
 
 import { createClient } from "@connectrpc/connect";
 import { createGrpcWebTransport } from "@connectrpc/connect-web";

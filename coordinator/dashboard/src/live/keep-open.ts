@@ -1,7 +1,4 @@
 // Loop for all streams from the coordinator.
-//
-// Owns: noticing that a stream has ended or hangs, and opening it again.
-// Does not own: requests and messages (the callers).
 
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Backoff, DONE, type Stop, poll } from "./poll";

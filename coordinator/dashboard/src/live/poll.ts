@@ -1,7 +1,6 @@
 // Loop for all requests that are repeated.
 //
-// Owns: the pauses between them, and their end. Requests of one loop never overlap.
-// Does not own: the length of a pause, and errors (the callers).
+// The requests of one loop never overlap.
 
 export type Stop = () => void;
 

@@ -1,8 +1,5 @@
 // Shared stream for all live queries of a page.
 //
-// Owns: the current answers, and their resume tokens.
-// Does not own: applying changes (change.ts), reconnecting (keep-open.ts), the queries (the views).
-//
 // Browsers open at most six connections to a host, so a page has only one stream. When the queries change, the stream
 // is opened again. Unchanged queries resume, and their answers stay on the screen until newer ones arrive.
 

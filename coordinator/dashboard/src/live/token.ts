@@ -1,7 +1,4 @@
 // Credentials of requests. The browser adds the cookie of the session by itself.
-//
-// Owns: the header that lets a request use the cookie, and reporting calls that are refused for lack of a session.
-// Does not own: the session (state/session.ts).
 
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
 

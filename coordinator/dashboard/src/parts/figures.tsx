@@ -1,6 +1,4 @@
 // Row of the main numbers of a time range, each against the usual.
-//
-// Does not own: the queries (queries/index.ts), the verdicts (the coordinator).
 
 import type { ComponentChildren } from "preact";
 import { type Entry, entries, figure, number, sum } from "../answers/answer";

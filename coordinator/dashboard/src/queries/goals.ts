@@ -1,6 +1,4 @@
 // Conversions in any view: what the filters of the dashboard mean for them.
-//
-// Does not own: the tables of the Goals view (views/goals).
 
 import type { Answer, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";

@@ -1,6 +1,4 @@
 // Queries of all views with numbers.
-//
-// Does not own: the presentation of the answers.
 
 import type { Filter, Queries, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";

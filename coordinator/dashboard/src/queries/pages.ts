@@ -1,6 +1,4 @@
 // Pages in queries and rows, with their headlines, authors, sections and times of publication.
-//
-// Does not own: the choice of these facts (the coordinator).
 
 import { type Entry, entries, text } from "../answers/answer";
 import type { Answer } from "../live";

@@ -1,8 +1,6 @@
 // Panels of dimensions: each shows one of several related dimensions.
 //
-// Owns: the assignment of dimensions to panels. Each dimension of the schema has a place, and an `UNLISTED` one only if
-// the address names it.
-// Does not own: the queries (index.ts).
+// Each dimension of the schema has a place. An `UNLISTED` dimension has one only if the address names it.
 
 import { READER_DIMENSIONS } from "../state/readers";
 import { type Schema, isAdHoc, isConversion } from "../state/schema";

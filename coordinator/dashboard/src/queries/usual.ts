@@ -1,6 +1,4 @@
 // Comparisons with the usual in queries and rows.
-//
-// Does not own: ranges and verdicts (the coordinator), their words (parts/usual).
 
 import { type Entry, figure, number } from "../answers/answer";
 import { completenessOf, lacksHours } from "../answers/completeness";

@@ -1,7 +1,4 @@
 // State of the page, stored in its address, so that a shared link shows the same page.
-//
-// Owns: the parameters of the query string, and their validation.
-// Does not own: the queries that follow from it (queries/index.ts).
 
 import { own } from "../data/own";
 import { PERIODS, isRange } from "./ranges";

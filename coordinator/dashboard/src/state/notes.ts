@@ -1,7 +1,4 @@
 // Notes on charts, like "newsletter sent". They belong to the site, and the cluster keeps them.
-//
-// Owns: their requests, polling for those of colleagues, and moving notes from the browser's storage to the cluster.
-// Does not own: the list and the form (parts/charts/notes.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { type Stop, poll } from "../live/poll";

@@ -1,7 +1,4 @@
 // Time ranges, each with its steps and the earlier period that it is compared with.
-//
-// Owns: the bounds of ranges, and the choice of queries that the cluster can answer for them.
-// Does not own: the site's clocks (zone.ts), the other parts of queries (queries/index.ts), the usual (queries/usual).
 
 import { own } from "../data/own";
 import { dateAfter, dateOf, inputOf, momentOf, siteFormat, startOfDay, stepStart, weekOf } from "./zone";

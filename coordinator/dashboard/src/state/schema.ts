@@ -1,7 +1,4 @@
 // Dimensions and measures of the cluster.
-//
-// Owns: the choice of defaults.
-// Does not own: the request for them (hooks.ts), their titles (text/names.ts, text/measures.ts).
 
 /** Kind of a measure: "count", "sum", "unique", "distribution", "difference", "ratio" or "active". */
 export type MeasureKind = string;

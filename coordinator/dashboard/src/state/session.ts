@@ -1,7 +1,6 @@
 // Session of the person: its state at the coordinator, its renewal, signing in and out.
 //
-// Owns: keeping all tabs of the browser in the same state.
-// Does not own: the cookie, which scripts cannot read; the page for signing in (frame/sign-in.tsx).
+// All tabs of the browser stay in the same state. Scripts cannot read the cookie.
 
 import { useEffect, useState } from "preact/hooks";
 import { DONE, type Stop, poll } from "../live/poll";

@@ -1,6 +1,4 @@
 // Time zone of the chosen site. All dates and times of the page are in it.
-//
-// Owns: the conversion between moments and the site's clocks. Does not own: the choice of the zone (hooks.ts).
 
 const DAY = 86_400;
 const FIELDS = {

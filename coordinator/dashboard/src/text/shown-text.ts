@@ -1,6 +1,6 @@
 // Texts of senders, as people see them. common/model/src/data/text.rs has the same rule.
 //
-// Does not own: the values in filters and saved files, which stay as they were sent.
+// Values in filters and saved files stay as they were sent.
 
 import type { VNode } from "preact";
 

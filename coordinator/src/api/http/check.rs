@@ -1,7 +1,4 @@
 //! `GET /v1/check`: the report on a site. `GET /v1/check/follow`: the same as server-sent events named `report`, whenever events arrive.
-//!
-//! Owns: the parameters `site`, `url` and `since`, the limit on concurrent checks, and the form of the stream.
-//! Does not own: the report (`crate::check`).
 
 use super::app_state::AppState;
 use super::params::{Pairs, set_once};

@@ -1,8 +1,5 @@
 //! CSV over HTTP.
 //!
-//! Owns: the parameters `format` and `bom` and the header `Accept` of all routes with CSV, the byte order mark, and the headers.
-//! Does not own: the rows (`answer_csv`), the names of files (`file_name`).
-//!
 //! Excel reads a file as UTF-8 only if it begins with a byte order mark. Links with `format=csv` are for people, so their files have one.
 //! Programs ask with `Accept: text/csv`, and would take the mark for a part of the first column's name.
 

@@ -1,9 +1,5 @@
 //! Exports: answers of any length, as CSV or with typed columns.
 //!
-//! Owns: answering the pages of an export one after another, and streaming them.
-//! Does not own: the pages (`tidemark_model::query::export`), their form (`answer_csv`, `record_batches`), responses with
-//! typed columns (`typed`).
-//!
 //! The memory of an export is that of one page. An error after the first page aborts the response, so that the client never takes a part
 //! of an export for all of it.
 

@@ -1,7 +1,4 @@
 //! `GET /v1/flow`, `/v1/describe` and `/v1/dimensions`: state of the cluster, its schema, and the names beyond it.
-//!
-//! Owns: the handlers.
-//! Does not own: the report and its JSON (`crate::health::flow`), the description (`crate::api::describe`).
 
 use super::app_state::AppState;
 use super::params::Pairs;

@@ -1,8 +1,5 @@
 //! `/v1/shared/<secret>/...`: the dashboard and its few routes, for people with a shared link.
 //!
-//! Owns: the list of the routes that a link reaches, the limit on requests, its page and session, and the headers that keep its secret private.
-//! Does not own: valid links (`cluster::shared_links`), their numbers (`query::link_scope`), making them (`site_records`).
-//!
 //! The dashboard calls relative addresses, so each request has the secret without a cookie. Handlers get the path without the secret, and
 //! metrics and traces name only the pattern.
 

@@ -1,7 +1,6 @@
 //! Pages for browsers: the dashboard, and the start page.
 //!
-//! Owns: serving their files with compression, cache headers, and a policy that forbids resources from other hosts.
-//! Does not own: the files (`tidemark-dashboard`), the interface that the dashboard calls (`grpc`).
+//! The content security policy of these pages forbids resources from other hosts.
 
 use super::fallback::unknown_route;
 use axum::Extension;

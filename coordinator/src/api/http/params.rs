@@ -1,8 +1,5 @@
 //! Queries as URL parameters.
 //!
-//! Owns: the parameters of `GET /v1/query?...`, and rules for parameters of all routes.
-//! Does not own: the validation of queries (`tidemark_model::query`).
-//!
 //! The names are those of the JSON body. Lists are separated by commas, or the parameter is repeated:
 //! `site=example.com&measures=views,visitors&groupBy=url&from=-1h&limit=10`.
 //!

@@ -1,7 +1,6 @@
 //! Path of a proxy that forwards requests as they come.
 //!
-//! Owns: the valid paths, and the same routes below the path.
-//! Does not own: the routes (`http`). The dashboard uses addresses relative to its page, so it needs to know no path.
+//! The routes are also served below this path. The dashboard uses addresses relative to its page, so it does not need to know the path.
 //!
 //! Other paths are refused: a rule of the proxy, such as one that denies `/metrics`, could be avoided by `/x/metrics`.
 

@@ -1,8 +1,4 @@
-//! `/v1/query`.
-//!
-//! Owns: reading a query from a JSON body or from parameters, and answering it in the requested format.
-//! Does not own: the validation of queries (`tidemark_model::query`), the form of answers (`answer_json`, `answer_csv`, `csv`, `typed`), answers of any
-//! length (`export`).
+//! `/v1/query`: reads a query from a JSON body or from parameters, and answers it in the requested format.
 
 use super::app_state::AppState;
 use super::body::read_body;

@@ -1,7 +1,4 @@
 //! `GET /v1/receipts`: the numbers of events per site and bucket, committed or not, in Arrow or Parquet.
-//!
-//! Owns: the parameters `site`, `from` and `to`, the caller's permission, and the pages.
-//! Does not own: asking the nodes (`query::receipts`), the response (`typed`).
 
 use super::app_state::AppState;
 use super::export::with_retries;

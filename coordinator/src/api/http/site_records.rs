@@ -1,7 +1,6 @@
 //! `GET`, `POST` and `DELETE` for the notes, goals and shared links of a site.
 //!
-//! Owns: their routes, parameters and rights. Each reply has all records of its kind and site.
-//! Does not own: valid records and their JSON (the inner modules), storing them (`crate::cluster::notes`).
+//! Each reply has all records of its kind and site.
 
 mod goals;
 mod notes;

@@ -1,8 +1,5 @@
 //! Arrow and Parquet over HTTP.
 //!
-//! Owns: the parameters `format` and `partial` and the header `Accept` for these formats, the facts in headers and metadata, and streaming.
-//! Does not own: the pages (`query`, `events::export`, `receipts`), their columns (`record_batches`), their encoding (`typed_file`).
-//!
 //! SQL engines read neither headers nor metadata. So an answer that lacks something is an error, unless the caller accepts it. After the first
 //! page, an error aborts the response.
 //!

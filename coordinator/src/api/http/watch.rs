@@ -1,8 +1,5 @@
 //! `GET /v1/watch`: live queries as server-sent events.
 //!
-//! Owns: the parameters `every` and `resume`, the form of the events, and refusals from which an `EventSource` recovers.
-//! Does not own: the updates (`crate::live`), the JSON form of answers and changes (`answer_json`).
-//!
 //! | event | data |
 //! | --- | --- |
 //! | `answer` | first event: `{"columns": [...], "rows": [...], "facts": {...}}` |

@@ -1,8 +1,5 @@
 //! Cache of the identities of posts that were sent but not acknowledged.
 //!
-//! Owns: keeping the identity of such a post, and reusing it for the next post with the same content.
-//! Does not own: sending posts (`event_forwarder`), identities from callers.
-//!
 //! A refused post may be counted in part: its events go to several shards, and one of these may be overloaded. The sender repeats the
 //! body after `Retry-After`, but does not know the identity. With a new identity, the counted part would count again.
 //!

@@ -1,7 +1,4 @@
 //! JSON form of flow reports.
-//!
-//! Owns: the field names (those of the wire, in camel case) and the conditions `fine`, `questionable` and `on_fire`.
-//! Does not own: the content (`flow`).
 
 use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};

@@ -1,7 +1,4 @@
-//! Stages of the flow of events.
-//!
-//! Owns: the count, rate and lag of each stage, and its explanation. Pure.
-//! Does not own: polling the nodes (`flow`), the findings that decide about the condition of a stage (`health`).
+//! Stages of the flow of events, each with its count, rate and lag. The functions are pure.
 
 use crate::health::format::{names, since};
 use crate::health::{CounterChange, RecentChanges};

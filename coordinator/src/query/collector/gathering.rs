@@ -1,8 +1,5 @@
 //! Gathers the queries of a job or tick that can share their first round.
 //!
-//! Owns: the queries that wait, and the choice of those that go together.
-//! Does not own: the round (`collector`), its calls (`node_call`).
-//!
 //! Queries go together if they ask the same nodes about the same site from the same time on. Those read the same files, and only their numbers
 //! can add up. The last five minutes therefore never wait for a year. Live queries that the nodes keep read only new events, so those of a tick
 //! go together whatever their start.

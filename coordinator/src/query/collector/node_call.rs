@@ -1,8 +1,5 @@
 //! One call to a node, for the partials of one or more queries.
 //!
-//! Owns: the messages, checking and decoding the replies, and dividing the result of a round among its queries.
-//! Does not own: the choice of the queries (`gathering`), the choice of the node (`scheduler`).
-//!
 //! A reply counts for all of its queries or for none, so each shard comes from the same snapshot in all answers.
 
 use super::{PartialCollector, REPLY_FACTOR, unreadable};

@@ -1,8 +1,5 @@
 //! The rule that a filter of a link confirms no guessed name.
 //!
-//! Owns: replacing a filter by the list of the viewed names that it matches.
-//! Does not own: rows, and queries whose filters no view passes (`viewed`).
-//!
 //! A sum can include events with a hidden name, such as the view that follows a draft. `previous_url=/draft` would select that view, and
 //! `previous_url!=/draft` would lower the sum.
 

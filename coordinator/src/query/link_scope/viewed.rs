@@ -1,8 +1,5 @@
 //! The rule that a shared link shows only what comes from views of published pages.
 //!
-//! Owns: the filters that leave out all other events, and removing the rows whose names no view has.
-//! Does not own: the names that a link may ask for (`link_scope`), answering (`ask`, a function of the caller).
-//!
 //! Removing rows alone is not enough: the presence of a row, or `truncated`, would confirm a hidden name letter by letter.
 
 use super::{AnswerError, is_search};

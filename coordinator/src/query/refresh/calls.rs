@@ -1,7 +1,6 @@
 //! Calls of `Follow`, which the live queries of all sites share.
 //!
-//! Owns: collecting the requests of a moment, one call to each node for them, and dividing its replies.
-//! Does not own: the meaning of a reply (`followed`). There is no failover: a query without all replies is asked in full.
+//! There is no failover: a query that lacks a reply is asked in full.
 
 use crate::admission::Lease;
 use crate::cluster::peers::Peers;

@@ -1,8 +1,5 @@
 //! A repeated query that needs only the increments of the nodes.
 //!
-//! Owns: the conditions for that, the merged rows, and their memory.
-//! Does not own: the calls (`calls`), ranking and encoding the rows (`tidemark_model::query::answer`).
-//!
 //! A query is followed while its answer is complete, its range stays, and the first reader of each shard keeps it. Otherwise it is *lost*,
 //! and the next refresh asks for whole partials, with failover.
 

@@ -1,7 +1,4 @@
 //! Suggestions for queries of unknown sites.
-//!
-//! Owns: the choice of the suggestions, and the cache of the list that they come from.
-//! Does not own: the list of sites (`sites`), the names of sites (`tidemark_model::data::canonical`).
 
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;

@@ -1,7 +1,4 @@
 //! Messages by e-mail.
-//!
-//! Owns: the connection to a mail server, and the form of a mail.
-//! Does not own: retries (`delivery`).
 
 use crate::config::{EmailDestination, Secret};
 use crate::delivery::SendError;

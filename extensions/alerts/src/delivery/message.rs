@@ -1,8 +1,5 @@
 //! Messages of alerts.
 //!
-//! Owns: the text and the JSON of a message about incidents.
-//! Does not own: the form that each destination needs (`delivery`, `email`), summaries (`summary`).
-//!
 //! URLs and values of dimensions come from visitors. They stay text: without line breaks, shortened, and in their own direction.
 
 use crate::config::AlertConfig;

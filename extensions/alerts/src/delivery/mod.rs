@@ -1,8 +1,5 @@
 //! Delivery of messages.
 //!
-//! Owns: a queue per destination and mailbox, retries, and requests to webhooks and Slack.
-//! Does not own: the content of messages (`message`, `summary`), mail servers (`email`).
-//!
 //! Messages to one destination keep their order. A message that cannot be delivered within some minutes is dropped, logged and counted.
 
 pub(crate) mod email;

@@ -1,7 +1,4 @@
 //! Views of many subjects, from answers that list only the largest.
-//!
-//! Owns: the views between two answers.
-//! Does not own: queries, and the decision about the counts (`detector`).
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,8 +1,5 @@
 //! Decision that a subject has far more or far fewer views than usual.
 //!
-//! Owns: the windows, and the incidents of one dimension of a site.
-//! Does not own: usual views and chance (`tidemark_model::usual::surges`), messages (`outbox`).
-//!
 //! Views of a subject are tested every few seconds, so there are billions of tests a year, and each must be very strict. A subject has far
 //! more views than usual if chance explains them with a probability below 1 in 70 billion, even if its usual views were larger by the factor of the
 //! site ([`Usual::factor`]).

@@ -1,7 +1,4 @@
 //! Incident: the time during which a subject has far more or far fewer views than usual.
-//!
-//! Owns: the facts of an incident, and its identity.
-//! Does not own: when it begins and ends (`detector`).
 
 use std::fmt;
 use std::time::Duration;

@@ -1,9 +1,5 @@
 //! Detects pages, sections and sites with far more or far fewer views than usual. This module does no I/O.
 //!
-//! Owns: the incidents of subjects with unusual views ([`detector`]), and the time of messages
-//! ([`outbox`], [`quiet_hours`], [`summary`]).
-//! Does not own: the rule for the usual (`tidemark_model::usual::surges`), queries, the form of messages and their delivery.
-//!
 //! ```text
 //! views of the last minutes --.
 //!                              detector --incidents--> outbox --> message

@@ -1,8 +1,5 @@
 //! Incidents that wait for a message.
 //!
-//! Owns: joining incidents, quiet hours, and the limit of messages.
-//! Does not own: the form of a message and its delivery.
-//!
 //! Invariants:
 //! * The first incident after a calm time is sent at once.
 //! * No incident is lost: those that wait are in the next message, or counted in it.

@@ -1,7 +1,4 @@
 //! Hours of the day without messages.
-//!
-//! Owns: the form `22:00-07:00`, and whether a local time is inside.
-//! Does not own: time zones (`calendar`), the messages that wait (`outbox`).
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,6 @@
 //! Simulated site: planted spikes must be told soon, and ordinary noise must not.
 //!
-//! Owns: the views of a large site, with days and nights, noise wider than chance, and new articles.
-//! Does not own: events and queries. The views are drawn as counts, and listed as answers list them.
+//! The simulation has no events or queries. It draws the views as counts, and lists them as answers do.
 //!
 //! Only the [`DRAWN`] most viewed of all URLs are drawn one by one. The others have at most a few views per bucket, which can never be
 //! unusual, and are below the end of every list.

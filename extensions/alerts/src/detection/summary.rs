@@ -1,7 +1,4 @@
 //! Daily, weekly and monthly summaries.
-//!
-//! Owns: the period that a summary covers, and the time at which it is due.
-//! Does not own: its numbers and its message.
 
 use std::str::FromStr;
 use std::time::Duration;

@@ -1,8 +1,5 @@
 //! Cache of the lists of most read pages.
 //!
-//! Owns: the lifetime of a list, single-flight refreshes, and the last good list during an outage.
-//! Does not own: the queries (`ranking`), the time (an argument).
-//!
 //! Invariant: a list has at most one refresh in progress, however many requests ask for it.
 
 use axum::body::Bytes;

@@ -1,8 +1,5 @@
 //! `GET /v1/most-read?site=...&token=...`: the most read pages of a site, for the site's own readers.
 //!
-//! Owns: the route, its access, and its headers for browsers and CDNs.
-//! Does not own: the parameters (`question`), the choice of pages (`ranking`), the time at which they are read (`cache`).
-//!
 //! The token is valid for one question. So visitors cannot ask another one, and cannot add entries to the cache.
 
 mod cache;

@@ -1,8 +1,5 @@
 //! Question of a list of most read pages.
 //!
-//! Owns: its parameters, their limits, and their one spelling.
-//! Does not own: tokens (`tidemark_server::access`).
-//!
 //! Invariant: the spelling of a question never changes, because the hashes of tokens cover it. A new parameter is left out if it has its
 //! default.
 

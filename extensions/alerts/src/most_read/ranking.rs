@@ -1,8 +1,5 @@
 //! Choice of the most read pages.
 //!
-//! Owns: the queries, the pages that are left out, and the JSON of a list.
-//! Does not own: links (`pages`), the headline of a page (the coordinator).
-//!
 //! Any sender can make up events. So each decision counts distinct readers, and a few of them change nothing. With feeds, events decide
 //! only the order: pages and headlines come from the site.
 

@@ -1,8 +1,5 @@
 //! Pages as people see them: a headline and a link.
 //!
-//! Owns: the rule for URLs that may become links.
-//! Does not own: the choice of pages (`summary`, `most_read`), and of their headlines (the coordinator).
-//!
 //! Any sender can make up URLs, so a link never leaves the site.
 
 use crate::delivery::message::printable;

@@ -1,7 +1,4 @@
 //! Answers whose cells are read by the names of their columns.
-//!
-//! Owns: repeating a query while the coordinator is busy, and reading its rows.
-//! Does not own: the queries (`summary`, `most_read`).
 
 use std::time::Duration;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};

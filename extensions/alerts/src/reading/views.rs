@@ -1,8 +1,5 @@
 //! Views of a site by one dimension, for its detector.
 //!
-//! Owns: the queries for recent and usual views, and reading their answers.
-//! Does not own: the comparison of both (`detection`).
-//!
 //! Recent views are read like a live query: nodes send only what has changed. Incomplete answers are errors, because missing views would look
 //! like fewer views.
 

@@ -1,7 +1,6 @@
 //! Forms of a summary: plain text, HTML for mails, and blocks for Slack.
 //!
-//! Owns: markup and escaping. Texts of visitors stay text in each form.
-//! Does not own: the words (`wording`).
+//! Texts of visitors stay text in each form.
 //!
 //! Mail programs drop style sheets and block images, so the HTML has only tables and inline styles.
 

@@ -1,8 +1,5 @@
 //! Daily, weekly and monthly summaries of a site.
 //!
-//! Owns: the content of a summary, and its JSON.
-//! Does not own: the time at which it is due (`detection::summary`).
-//!
 //! ```text
 //! read --> Summary --> wording --> forms: text, HTML, Slack
 //!             '------> JSON

@@ -1,7 +1,4 @@
 //! Words of a summary, the same for all destinations.
-//!
-//! Owns: sentences, numbers and dates as people read them.
-//! Does not own: markup and escaping (`forms`).
 
 use super::goal::Money;
 use super::{Compared, Summary, group};

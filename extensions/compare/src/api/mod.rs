@@ -1,8 +1,5 @@
 //! Exports that come from the APIs of other products, page by page.
 //!
-//! Owns: the requests of each API, reading its replies, and errors that say what to do.
-//! Does not own: sending the requests, keys, time limits.
-//!
 //! Formats:
 //! * Plausible: <https://plausible.io/docs/stats-api>
 //! * Matomo: <https://developer.matomo.org/api-reference/reporting-api>

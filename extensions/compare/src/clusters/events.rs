@@ -1,8 +1,5 @@
 //! Single events of two clusters, side by side.
 //!
-//! Owns: reading both streams of events from the newest to the oldest, and the events that only one cluster has.
-//! Does not own: searching events ([`ComparedCluster`]).
-//!
 //! Two events are the same if they have the same id. Ids derive from the blocks of a producer, so the same event has two ids if two
 //! producers sent it. Such events are the same if they have the same time, URL, kind and visitor.
 

@@ -1,8 +1,5 @@
 //! Differences between two clusters that have the same site, such as an old and a new version.
 //!
-//! Owns: the range and the time steps, the queries to both clusters, and the rows that differ.
-//! Does not own: single events (`events`), JSON and CSV (`report`), connections ([`ComparedCluster`]).
-//!
 //! The totals, the URLs and each dimension are compared one after the other, so the memory is that of two tables.
 
 mod events;

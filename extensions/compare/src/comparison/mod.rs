@@ -1,8 +1,5 @@
 //! Differences between an export and Tidemark's numbers, with their causes.
 //!
-//! Owns: joining both by day and page, and the part of each cause.
-//! Does not own: the numbers (`numbers`, `export`), texts and forms of the result (`report`).
-//!
 //! Invariants:
 //! * `views.ours - views.theirs` is the sum of `views` of all causes, and of `unexplained`.
 //! * A cause explains at most the difference that exists: bots on the same page and day, other events in the whole range.

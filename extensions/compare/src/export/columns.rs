@@ -1,6 +1,4 @@
 //! Columns of exports, recognised by their names.
-//!
-//! Owns: the names in the exports of each product, and the address of a page from several columns.
 
 use csv::StringRecord;
 

@@ -1,7 +1,5 @@
 //! Days in the forms that products and spreadsheets write.
 //!
-//! Owns: the forms, and the order of day and month in a file.
-//!
 //! `03/04/2026` is a day in March or in April. The other dates of a file show which: `03/25/2026` begins with the month. If none does, such a
 //! date is an error.
 

@@ -1,8 +1,5 @@
 //! Exports of other products.
 //!
-//! Owns: the rows of an export, and the list of lines that have none.
-//! Does not own: encodings (`text`), the names of columns (`columns`), the forms of dates and numbers (`date`, `number`).
-//!
 //! A table begins at the first line that names a page and its views, so titles and comments above it do not matter. A bad line never affects
 //! its neighbours.
 

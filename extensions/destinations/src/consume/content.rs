@@ -1,8 +1,5 @@
 //! Conversion of a message to a post.
 //!
-//! Owns: removing the wrappers of serializers, and the seal time.
-//! Does not own: the forms of events (`tidemark_model::data::post`), sending the post (`post`).
-//!
 //! A producer may give a message any timestamp, or none. But it cannot have sent the message before its latest event.
 //!
 //! Invariant: the seal time follows from the message alone, if that has a time in the past. Nodes then recognise a repetition, or refuse it

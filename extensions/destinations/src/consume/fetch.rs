@@ -1,8 +1,5 @@
 //! Kafka's request Fetch, in the versions 4 to 10.
 //!
-//! Owns: its encoding for one partition.
-//! Does not own: the connection (`partition`), the messages in a response (`messages`).
-//!
 //! `rskafka` has only version 4. Brokers refuse versions before 10 for a topic with `compression.type=zstd`.
 
 use super::transactions::AbortedTransactions;

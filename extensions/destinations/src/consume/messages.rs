@@ -1,8 +1,5 @@
 //! Messages in Kafka's record batches.
 //!
-//! Owns: the format of a batch, its checksum, and the limits of decompression.
-//! Does not own: the request that returns batches (`fetch`).
-//!
 //! The decoder of `rskafka` fails on marks of transactions and on headers without a value, and has no limit.
 
 use super::transactions::AbortedTransactions;

@@ -1,7 +1,4 @@
 //! Metrics of a consumer.
-//!
-//! Owns: their table, and the port that serves them.
-//! Does not own: the rule that addresses beyond loopback need TLS and tokens (the program).
 
 use super::Consumer;
 use futures::future::BoxFuture;

@@ -1,8 +1,5 @@
 //! Consumes a Kafka topic: posts its messages to a coordinator, each of which counts once.
 //!
-//! Owns: the identity of a message, reading all partitions, and the report.
-//! Does not own: posting a message and sorting the responses (`post`), the positions (`positions`), the brokers (`partition`).
-//!
 //! Invariant: a message has the same identity each time, whoever reads it. A partition is a producer, the offset of a message is its sequence
 //! number, and its seal time follows from it (`content`). So a reader can be killed at any moment, and several can read the same topic.
 

@@ -1,7 +1,4 @@
 //! Reader of one partition.
-//!
-//! Owns: the connection to the partition's leader, and the time limits of its requests.
-//! Does not own: the position and retries (`consume`), the encoding of Fetch (`fetch`).
 
 use super::fetch::FetchRequest;
 use super::messages::FetchedMessages;

@@ -1,7 +1,4 @@
-//! Positions of a consumer in the partitions of a topic.
-//!
-//! Owns: the file that stores them.
-//! Does not own: the identity of messages (`consume`), which ensures that each counts once.
+//! File with the positions of a consumer in the partitions of a topic.
 //!
 //! The positions only save reading messages again. So the file is written without fsync, and may be deleted.
 

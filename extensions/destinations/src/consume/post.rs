@@ -1,7 +1,4 @@
 //! Posts messages to `POST /v1/events`.
-//!
-//! Owns: the request, retries, and sorting the responses by the next step.
-//! Does not own: the choice of the messages (`consume`).
 
 use super::content::Post;
 use super::{ConsumeError, ConsumerConfig};

@@ -1,8 +1,5 @@
 //! Aborted transactions in a response to Fetch.
 //!
-//! Owns: the decision that a batch was aborted.
-//! Does not own: the format of batches (`messages`).
-//!
 //! A broker withholds open transactions, but sends aborted ones, with a list of them. The list includes those that began before the
 //! requested offset, so no state outlasts a response.
 

@@ -1,9 +1,5 @@
 //! Exports the segments of the archive to one destination.
 //!
-//! Owns: the order of segments, retries with backoff, the progress in a segment, and counting events that expired before they were exported.
-//! Does not own: the task that drives this, and the nodes' division of the segments (`tidemark-node`); the cursor's markers
-//! (`tidemark_history::export`).
-//!
 //! Invariants:
 //! * A segment is marked only after the destination has accepted or refused each of its events.
 //! * At most one segment and one batch are in memory, and none during a long outage.

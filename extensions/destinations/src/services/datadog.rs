@@ -1,8 +1,6 @@
 //! Datadog: a metric with the counts of events.
 //!
-//! Owns: the request and the form of tags, after the pages *Submit metrics*, *Historical Metrics Ingestion* and *Getting started with tags*
-//! of Datadog's documentation.
-//! Does not own: retries (`exporter`), counting equal events (`batch`).
+//! The request follows the pages *Submit metrics*, *Historical Metrics Ingestion* and *Getting started with tags* of Datadog's documentation.
 //!
 //! The metric `tidemark.events` has a point for each bucket, at the start of the bucket. The mapping gives the tags. Datadog keeps the last value
 //! of a time and its tags, so a repetition changes nothing. A bucket can have several commits, each with other events: the tag `commit` keeps

@@ -1,7 +1,6 @@
 //! Files: one JSON object per line, in a folder per bucket.
 //!
-//! Owns: the names of the files, and writing them whole.
-//! Does not own: the fields of an event (`mapping`), deleting files (their reader does).
+//! The reader of the files deletes them.
 //!
 //! The name of a file derives from its segment and first position: `2026-11-22/10-05/<writer>-<attempt>-<position>.jsonl`. So a repetition
 //! replaces the same file. A file appears under its name when all of it is on the disk.

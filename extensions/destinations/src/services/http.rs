@@ -1,7 +1,4 @@
 //! HTTP calls of destinations.
-//!
-//! Owns: the client, its time limits, and the meaning of a status for the next step.
-//! Does not own: requests (each kind of destination).
 
 use crate::destination::SendError;
 use reqwest::header::{HeaderMap, RETRY_AFTER};

@@ -1,8 +1,5 @@
 //! Kafka: one record per event.
 //!
-//! Owns: the connection (also that of consumers), the partition and the key of an event, and sorting errors by the next step.
-//! Does not own: the protocol (`rskafka`), retries (`exporter`), the fields of an event (`mapping`).
-//!
 //! The key is the id of the event, and determines the partition. So repetitions of an event are in one partition, and log compaction removes
 //! them. A batch is accepted when all in-sync replicas have it. Brokers with TLS or a login are not supported.
 //!

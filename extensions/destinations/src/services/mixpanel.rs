@@ -1,8 +1,7 @@
 //! Mixpanel: events for its import API.
 //!
-//! Owns: the request and the meaning of its responses, after the pages *Import Events*, *Event Deduplication*, *400 Bad Request*,
-//! *413 Payload Too Large* and *429 Too Many Requests* of Mixpanel's documentation.
-//! Does not own: retries (`exporter`), the properties of an event (`mapping`).
+//! The request and the handling of responses follow the pages *Import Events*, *Event Deduplication*, *400 Bad Request*, *413 Payload Too Large* and *429 Too
+//! Many Requests* of Mixpanel's documentation.
 //!
 //! The event's name is the kind, and `$insert_id` is the id of the event: Mixpanel removes duplicates with the same name, time, `distinct_id`
 //! and `$insert_id`. A batch with invalid events gets 400, and its other events are imported.

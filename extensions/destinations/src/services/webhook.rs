@@ -1,7 +1,6 @@
 //! Webhooks: batches of JSON, signed.
 //!
-//! Owns: the request and its signature, after the specification *Standard Webhooks 1.0.0*.
-//! Does not own: retries (`exporter`), the fields of an event (`mapping`).
+//! The request and its signature follow the specification *Standard Webhooks 1.0.0*.
 //!
 //! The id of a message is the same for each repetition, and its timestamp is that of the attempt. A response with 2xx accepts the batch, 410
 //! refuses all further ones, and 413 asks for smaller ones. After any other response, and without one, the batch is sent again.

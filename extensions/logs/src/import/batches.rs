@@ -1,8 +1,5 @@
 //! Events of a chunk, as they are sent.
 //!
-//! Owns: the division of events and marks into batches, and their form on disk.
-//! Does not own: which lines count (`selection`), the file (`known`), sending (`log_sender`).
-//!
 //! The identity of a block is its producer, its shard and the number of its batch. So a chunk that is sent again needs the same events in the same
 //! batches. Its lines cannot give them: clock, flags and the node's settings may have changed.
 

@@ -1,7 +1,4 @@
 //! Lines of a log in memory.
-//!
-//! Owns: the text of consecutive lines.
-//! Does not own: reading them (`source`).
 
 use crate::log::LineFault;
 use crate::reader::MAX_LINE_BYTES;

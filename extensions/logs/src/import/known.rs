@@ -1,8 +1,5 @@
 //! Recognizes logs that were imported before, by their lines and not by their names.
 //!
-//! Owns: the fingerprint of a log, the files that store it and its pending events, and the lock that allows one import at a time.
-//! Does not own: reading and sending (`import`).
-//!
 //! A log grows, is renamed and compressed, but its first lines stay the same. A log is therefore identified by hashes of its beginning: one
 //! after each of the first 1,024 lines, and one after every further 1,024 lines. A file whose lines have these hashes is the same log, and
 //! only its further lines are new.

@@ -1,8 +1,5 @@
 //! Imports access logs. Events keep their times, and each line counts once.
 //!
-//! Owns: the chunks in which a log is sent, and their identities.
-//! Does not own: the lines that are imported already (`known`), the lines that count (`selection`), sending (`log_sender`).
-//!
 //! A line is known by its place in its log. Its event is decided once: before a chunk is sent, its extent, its identity and its events are written to
 //! disk. An interrupted import sends these events under the same identity again, and nodes count them once.
 

@@ -1,7 +1,4 @@
 //! Decides which lines of a log count, and as which events.
-//!
-//! Owns: the choice of lines by host and by age, the visits that new lines continue, and the numbers of lines in the report.
-//! Does not own: parsing and the rule for hosts (`log`), the lines that are imported already (`known`), sending (`import`).
 
 use super::batches::ChunkBatches;
 use super::chunk::LogChunk;

@@ -1,7 +1,4 @@
 //! Sources of lines: files and pipes.
-//!
-//! Owns: reading a file in full chunks, and a pipe as its lines arrive; searching the lines that are not read yet.
-//! Does not own: compression and the ends of lines (`reader`).
 
 use super::chunk::LogChunk;
 use crate::log::LineFault;

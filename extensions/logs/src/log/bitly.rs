@@ -1,7 +1,4 @@
 //! Clicks on shortened links: one JSON object per line, as bitly published them for 1.USA.gov.
-//!
-//! Owns: recognizing clicks, and the meaning of their one- and two-letter fields.
-//! Does not own: rules about URLs (`web`).
 
 use super::options::visitor_hash;
 use super::web;

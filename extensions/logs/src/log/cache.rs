@@ -1,6 +1,6 @@
 //! Cache of values that many lines of a log share.
 //!
-//! Owns: the limit on cached values. Deriving them for each line would take as long as parsing it twice.
+//! Deriving these values for each line would take as long as parsing the line twice.
 
 use super::client::Client;
 use super::{ParseOptions, web};

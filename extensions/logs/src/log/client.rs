@@ -1,7 +1,4 @@
 //! Client of a request: an address, or a host name if the server looks up names.
-//!
-//! Owns: lists of addresses, as proxies make them, and the addresses of private networks.
-//! Does not own: the forms of an address, and which addresses are one client (`tidemark_model::data::visitor`).
 
 use std::net::IpAddr;
 use tidemark_model::data::visitor::parse_address;

@@ -1,7 +1,5 @@
 //! Combined Log Format, as written by Apache and nginx.
 //!
-//! Owns: recognizing lines, and the meaning of each field. Does not own: rules about URLs (`web`).
-//!
 //! Accepts `client ident user [time] "request" status bytes`, then optionally `"referrer" "user agent"` and any further fields. The client
 //! may be preceded by fields that Apache's `vhost_combined` or a log shipper adds. Inside quotes, a backslash escapes the next byte.
 

@@ -1,7 +1,4 @@
 //! Log formats as a server's configuration defines them: nginx's `log_format` and Apache's `LogFormat`.
-//!
-//! Owns: both languages, and the pattern that matches lines of a definition.
-//! Does not own: the meaning of nginx's variables (`names`).
 
 use super::LineFault;
 use super::hit::Hit;

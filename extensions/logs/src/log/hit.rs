@@ -1,8 +1,4 @@
 //! Request in an access log, independent of the log format.
-//!
-//! Owns: the meaning of a request's fields: page, visitor, status, and the campaign in the query.
-//! Does not own: the position of a field in a line (`combined`, `json`, `w3c`, `definition`), the forms of clients and times (`client`,
-//! `time`).
 
 use super::cache::LineCache;
 use super::client::Client;

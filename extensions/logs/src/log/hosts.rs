@@ -1,8 +1,5 @@
 //! Hosts of a log's lines, and which of them belong to the site.
 //!
-//! Owns: the choice between lines of the site and those of other virtual hosts, and the number of lines by host.
-//! Does not own: the position of the host in a line (`combined`, `names`).
-//!
 //! A log that names the site's own host has the lines of several sites: those of other hosts do not count. If the site's host is in no line, the
 //! server has another name for the site, such as that of a machine, and all lines count. On a day without visitors, the site's host is in no line
 //! either: so if earlier logs had it, other public hosts do not count.

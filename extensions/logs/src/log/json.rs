@@ -1,6 +1,4 @@
 //! JSON logs, one object per line, as written by nginx, Caddy and Traefik. Also lines of other formats that a log shipper wrapped in JSON.
-//!
-//! Owns: flattening an object. Does not own: the meaning of keys (`names`).
 
 use super::hit::Hit;
 use super::names::{Field, RequestFields, field};

@@ -1,8 +1,5 @@
 //! Parses log lines into events.
 //!
-//! Owns: the choice of the parser by format.
-//! Does not own: files and line ends (`reader`), the classification of agents and referrers (`tidemark_model::data::enrich`).
-//!
 //! Invariants:
 //! * Every line is an event, a skip or a fault; no input panics.
 //! * Bytes are passed on unchanged. A line that is not UTF-8 still becomes an event, and the node that receives it rejects it by name

@@ -1,7 +1,6 @@
 //! Names of request fields in different servers.
 //!
-//! Owns: one table for variables of nginx, keys of JSON logs and columns of W3C logs. To support another name, add a line to it.
-//! Does not own: Apache's directives, which are letters (`definition`).
+//! One table has the variables of nginx, the keys of JSON logs and the columns of W3C logs. To support another name, add a line to the table.
 
 use super::LineFault;
 use super::hit::{Hit, HttpRequest, status_of};

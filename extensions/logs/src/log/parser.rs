@@ -1,8 +1,5 @@
 //! Parser that detects the format of each line.
 //!
-//! Owns: the list of supported formats, and the prefixes that log shippers add to a line.
-//! Does not own: the formats themselves.
-//!
 //! Invariant: the result for a line does not depend on earlier lines, except in W3C logs, where a directive names the columns.
 
 use super::cache::LineCache;

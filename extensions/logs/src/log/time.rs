@@ -1,6 +1,4 @@
 //! Time of a line, with or without a time zone.
-//!
-//! Does not own: the forms of a time (`tidemark_model::data::timestamp`).
 
 use std::borrow::Cow;
 use tidemark_model::data::calendar::Timezone;

@@ -1,7 +1,4 @@
 //! W3C Extended Log File Format, as written by IIS and CloudFront.
-//!
-//! Owns: directives, which begin with `#`, the columns that they name, and how each server writes a text into one word.
-//! Does not own: the meaning of a column's name (`names`).
 
 use super::hit::Hit;
 use super::names::{Field, RequestFields, Unit, field};

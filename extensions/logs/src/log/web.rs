@@ -1,6 +1,4 @@
 //! Helpers for URLs, and dimensions that all formats set in the same way.
-//!
-//! Does not own: canonical URLs, which nodes make; sources, channels and browsers (`tidemark_model::data::enrich`).
 
 use super::{LogEvent, ParseOptions};
 use regex::bytes::Regex;

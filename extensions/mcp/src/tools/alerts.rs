@@ -1,7 +1,4 @@
-//! Tool `alerts`.
-//!
-//! Owns: the notes on incidents and on the health of the cluster.
-//! Does not own: incidents (`tidemark-alerts`), findings (the coordinator).
+//! Tool `alerts`: incidents of a site, and the health of the cluster.
 //!
 //! Invariant: a site that no alert judges, and a cluster whose health is unknown, never look fine.
 

@@ -1,7 +1,4 @@
 //! Definitions of the tools, as models read them.
-//!
-//! Owns: descriptions, annotations, and the schemas of arguments and results.
-//! Does not own: the validation of queries (the coordinator).
 
 use super::ToolKind;
 use super::query::DEFAULT_LIMIT;

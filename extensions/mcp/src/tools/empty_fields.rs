@@ -1,7 +1,6 @@
 //! Fields that a model fills although it does not use them.
 //!
-//! Owns: the values that mean "not given": null, `""`, `[]`, `{}`, and the limit 0.
-//! Does not own: the validation of the other values (the tools, the coordinator).
+//! The values null, `""`, `[]` and `{}`, and the limit 0, mean "not given".
 
 use rmcp::model::JsonObject;
 use serde_json::{Value, json};

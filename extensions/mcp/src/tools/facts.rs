@@ -1,7 +1,6 @@
 //! Facts of an answer, in words.
 //!
-//! Owns: a note for each fact that limits what a model may conclude. Pure.
-//! Does not own: the facts (the coordinator), the limits of a result (`query`).
+//! Each fact that limits what a model may conclude gets a note. The functions are pure.
 
 use crate::report::Quality;
 use serde::Deserialize;

@@ -1,7 +1,4 @@
 //! Tools `query` and `compare`.
-//!
-//! Owns: the default and the largest limit, cutting long answers, and the changes between two periods.
-//! Does not own: the fields of a query and their errors (the coordinator), the words for facts (`facts`).
 
 use super::facts::Facts;
 use super::verdicts;

@@ -1,7 +1,4 @@
 //! Tool `schema`.
-//!
-//! Owns: the meanings of built-in names and of the kinds of measures.
-//! Does not own: the lists of names and goals (the coordinator).
 
 use crate::coordinator::CoordinatorClient;
 use crate::error::ToolError;

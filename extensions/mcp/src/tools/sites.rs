@@ -1,7 +1,4 @@
 //! Tool `sites`.
-//!
-//! Owns: the search in the list of sites, and its notes.
-//! Does not own: the choice of sites that a token may see (the coordinator).
 
 use crate::coordinator::{CoordinatorClient, SiteList};
 use crate::error::ToolError;

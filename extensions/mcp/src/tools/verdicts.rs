@@ -1,7 +1,6 @@
 //! Comparisons with the usual, in words.
 //!
-//! Owns: the notes that tell a model how to read their columns. Pure.
-//! Does not own: the verdicts (the coordinator).
+//! The notes tell a model how to read the columns of a comparison. The functions are pure.
 
 use serde_json::Value;
 use std::collections::BTreeSet;

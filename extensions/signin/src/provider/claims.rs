@@ -1,7 +1,4 @@
 //! Claims of a person.
-//!
-//! Owns: finding the name, the groups and the login hint in them.
-//! Does not own: their verification (`provider`).
 
 use crate::session::MAX_HINT_BYTES;
 use base64::Engine as _;

@@ -1,7 +1,6 @@
 //! HTTP client for calls to the provider.
 //!
-//! Owns: the limits of one call: time, size, no redirects, no plain HTTP beyond loopback.
-//! Does not own: the calls (`provider`).
+//! A call has limits on time and size, follows no redirect, and uses plain HTTP only on loopback.
 
 use crate::config::is_private;
 use futures::future::BoxFuture;

@@ -1,7 +1,4 @@
 //! Provider of OpenID Connect.
-//!
-//! Owns: discovery and its cache, the authorization code flow with PKCE, and the limits on calls.
-//! Does not own: the browser's part of the flow (`routes::oidc`), HTTP (`client`), the meaning of claims (`claims`).
 
 mod claims;
 mod client;

@@ -1,8 +1,5 @@
 //! HTTP routes of sign-in.
 //!
-//! Owns: their paths, and the names of the problems that the dashboard explains.
-//! Does not own: the handlers (`session`, `oidc`).
-//!
 //! The routes are in the folder of the dashboard, because that decides the path of their cookies.
 
 mod oidc;

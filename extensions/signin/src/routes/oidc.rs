@@ -1,7 +1,6 @@
 //! The routes `/sign-in` and `/signed-in`: the browser's way to the provider and back.
 //!
-//! Owns: the cookie of an attempt, which binds the provider's answer to the browser that asked, and the address to return to.
-//! Does not own: the calls to the provider (`provider`).
+//! The cookie of an attempt binds the provider's answer to the browser that asked.
 //!
 //! Invariant: a request chooses only the query and the fragment of the address to return to.
 

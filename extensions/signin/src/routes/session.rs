@@ -1,7 +1,4 @@
 //! The route `/session`.
-//!
-//! Owns: the state of a session as JSON, sign-in with a token, and sign-out.
-//! Does not own: the validity of a session (`authenticator`).
 
 use super::{Problem, uncached};
 use crate::authenticator::Authenticator;

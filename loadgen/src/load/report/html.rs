@@ -1,6 +1,4 @@
 //! Report of a run as one HTML page without scripts or other files.
-//!
-//! Owns: the plots, in SVG. Does not own: the numbers (`json`, `text`).
 
 use super::{QUANTILES, milliseconds};
 use crate::load::run::RunReport;

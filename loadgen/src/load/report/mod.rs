@@ -1,6 +1,4 @@
 //! Reports of a run, for people and programs.
-//!
-//! Owns: the text summary, the JSON object and the HTML page. Does not own: the measurements (`stats`).
 
 mod html;
 mod json;

@@ -1,7 +1,5 @@
 //! Front page of the newspaper: its links in their order, which the editors change once an hour.
 //!
-//! Owns: the order, and the attention that each place gets. Does not own: HTML.
-//!
 //! Invariant: the order depends only on the seed and the times, so a [`FrontPage`] has the links that the generated readers click.
 
 use super::page::Page;

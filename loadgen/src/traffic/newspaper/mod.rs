@@ -1,9 +1,5 @@
 //! Traffic of a fictional local newspaper: weeks of readers who visit, come back and follow the news, and bots.
 //!
-//! Owns: arrivals, and the order of hits in time.
-//! Does not own: the tables (`profile`), the number of visits at a time (`rhythm`), `readers`, articles (`stories`), the `front_page`, the
-//! pages of a `visit`, the `events` of hits, sending.
-//!
 //! Invariants:
 //! * Hits ascend by time.
 //! * The same seed, times and rate result in the same hits.

@@ -1,6 +1,4 @@
 //! Profile of the newspaper: its readers, their links, its rhythm and its pages.
-//!
-//! Owns: the tables. Does not own: drawing from them.
 
 use std::ops::Range;
 

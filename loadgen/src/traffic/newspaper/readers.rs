@@ -1,7 +1,5 @@
 //! Readers of the newspaper: their loyalty, accounts and cities, and the links that bring them.
 //!
-//! Does not own: their identity and user agents (`audience`), the pages that they read (`visit`).
-//!
 //! Loyalty, account and city follow from a reader's identity, so they need no memory.
 
 use super::profile::{AGENTS, COUNTRIES, HOUR_MS, LINKS, NEW_READERS, NEWSLETTERS, RETURNING_PER_VISIT};

@@ -1,6 +1,4 @@
 //! Number of visits at a time: days and nights, weekends, growth, and a good last week.
-//!
-//! Owns: the rates. Does not own: drawing the arrivals.
 
 use super::profile::{COUNTRIES, DAY_MS, GROWTH, HOUR_MS, HOURS, WEEKDAYS};
 use crate::traffic::random::{fraction, hash};

@@ -1,7 +1,4 @@
 //! Pages of the newspaper: articles of each day, sections, and pages that are always useful.
-//!
-//! Owns: the publication of articles, and the interest in them as they get older.
-//! Does not own: the number of visits, the order of the `front_page`.
 
 use super::front_page::Edition;
 use super::page::{Page, slug};

@@ -1,6 +1,4 @@
 //! Course of a visit: its first page, the pages that follow, and a purchase.
-//!
-//! Owns: the habits of readers. Does not own: the interest in articles (`stories`), the `events` of hits.
 
 use super::page::Page;
 use super::profile::{

@@ -1,8 +1,5 @@
 //! Commits: records that make the segments of a bucket part of history.
 //!
-//! Owns: writing a commit under a free number, recognizing this process's own commit, and validating commits.
-//! Does not own: finding a free number (`catalog`), the segments (they are stored before).
-//!
 //! Invariant: a number of a bucket identifies one commit for ever, and all members read the same.
 
 use super::day::LAST_UNNUMBERED_FORMAT;

@@ -1,7 +1,4 @@
 //! Coverage of the replaced commits of a day.
-//!
-//! Owns: reading the objects that replacements name, and an LRU cache of them.
-//! Does not own: coverage of commits that are not replaced (`history`).
 
 use super::error::CatalogError;
 use super::history::History;

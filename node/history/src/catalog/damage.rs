@@ -1,6 +1,4 @@
 //! Damage to history.
-//!
-//! Owns: the kinds of damage, the days and buckets that each kind affects, and their texts.
 
 use crate::day::DayStart;
 use crate::format::record::RecordFault;

@@ -1,8 +1,5 @@
 //! Snapshot of all that is committed.
 //!
-//! Owns: combining commits and replacements of all days.
-//! Does not own: reading them (`Catalog`), the rules for one day (`day`).
-//!
 //! Invariants:
 //! * For each day the replacement with the highest number is in effect, as a whole.
 //! * A commit with a number up to the highest replaced one of its bucket does not count.

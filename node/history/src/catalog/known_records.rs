@@ -1,7 +1,6 @@
 //! Records of history that a node knows, in the data folder of the node.
 //!
-//! Owns: the file `known-records`, with the newest commit of each bucket and the replacement of each day.
-//! Does not own: the damage if the store has lost one of them (`catalog`).
+//! The file `known-records` has the newest commit of each bucket and the replacement of each day.
 //!
 //! Commits of a bucket are numbered, so a lost one shows if there is a later one. Only this file shows that the newest one is
 //! lost. An absent or damaged file, or one of another store, expects nothing: it cannot cause a false alarm. A restored store counts

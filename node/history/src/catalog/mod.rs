@@ -1,8 +1,5 @@
 //! Catalog: this process's view of all that is committed.
 //!
-//! Owns: reading commits and replacements, the current [`History`], and a cache of days' coverage.
-//! Does not own: segments, writing commits and replacements (`commit`, `replacement`).
-//!
 //! Invariant: a published history equals the state of the store at some moment of the refresh that read it, except for the
 //! damage that it lists.
 

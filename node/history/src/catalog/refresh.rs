@@ -1,8 +1,5 @@
 //! One refresh of the catalog: lists and reads the records of the store.
 //!
-//! Owns: the order of listing and reading, and the meaning of objects that disappear.
-//! Does not own: combining the records (`history`), the time of a refresh (the caller).
-//!
 //! A writer stores a replacement before it deletes the replaced commits. So a refresh lists commits before replacements: in
 //! the other order it may miss both.
 

@@ -1,8 +1,5 @@
 //! Replacements: records that put other segments in the place of whole days' commits.
 //!
-//! Owns: writing a replacement under the next number, validating it, and the coverage object that it names.
-//! Does not own: the combined effect of replacements and commits (`catalog`).
-//!
 //! Invariant: a number identifies one replacement for ever, and all members read the same.
 
 use crate::day::DayStart;

@@ -1,7 +1,6 @@
 //! Size of history, and its growth under a retention.
 //!
-//! Owns: adding up the segments that records name, and the forecast. Pure.
-//! Does not own: replaced objects that wait for garbage collection, tables for other engines.
+//! The size leaves out tables for other engines, and replaced objects that wait for garbage collection. The functions are pure.
 
 use super::DayForm;
 use crate::catalog::{DayHistory, History};

@@ -1,8 +1,5 @@
 //! Cursors of destinations: marker objects that name what was exported.
 //!
-//! Owns: names of destinations, the raw segments that can be exported, and reading and writing markers.
-//! Does not own: exporting events (`tidemark-destinations`), deleting markers with their segments (`retention`).
-//!
 //! The events of a flush keep their name when its commit is replaced. So a marker belongs to a segment, not to a commit.
 //!
 //! Invariants:

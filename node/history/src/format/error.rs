@@ -1,7 +1,4 @@
 //! Errors of segments.
-//!
-//! Owns: the errors of writing and reading, classified by their remedy.
-//! Does not own: errors of the store.
 
 use parquet::errors::ParquetError;
 use std::borrow::Cow;

@@ -1,7 +1,4 @@
 //! Byte ranges of a file in the store.
-//!
-//! Owns: merging ranges into few requests, finding bytes in the fetched ones, and verifying their checksums.
-//! Does not own: choosing the ranges (`plan`, `crate::format::cold`).
 
 use super::error::SegmentError;
 use bytes::Bytes;

@@ -1,8 +1,5 @@
 //! Compact coverage of many shards.
 //!
-//! Owns: coverage as encoded bytes per shard, decoded on demand.
-//! Does not own: the meaning of coverage (`tidemark_model::data::coverage`).
-//!
 //! Invariant: every part decodes; `new` has decoded each once.
 
 use prost::Message as _;

@@ -1,8 +1,5 @@
 //! Envelope of small records: commits, replacements, coverage, cluster facts.
 //!
-//! Owns: magic, version, kind, length and checksum around the message of a record, and their errors.
-//! Does not own: the content of the messages.
-//!
 //! ```text
 //! "TMRK"  version: u8  kind: u8  length: u32  checksum: u64  message
 //! ```

@@ -1,8 +1,5 @@
 //! Sets of shards.
 //!
-//! Owns: the representation as bits, and set operations.
-//! Does not own: the shards that a node answers for (the caller).
-//!
 //! Invariant: equal sets have equal representations: the last word is never zero.
 
 use tidemark_model::data::sharding::ShardId;

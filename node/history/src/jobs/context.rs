@@ -1,7 +1,6 @@
 //! Context of the jobs on days.
 //!
-//! Owns: their settings, their access to the store, the catalog and the clock, and unique names.
-//! Does not own: any work. A job is a function in a module of its own.
+//! A job is a function in a module of its own.
 
 use crate::catalog::Catalog;
 use crate::format::cold::OldEvents;

@@ -1,6 +1,4 @@
 //! Errors of the jobs on days.
-//!
-//! Owns: the causes, each with its remedy.
 
 use crate::catalog::replacement::ReplaceError;
 use crate::catalog::{CatalogError, CoverageError, Damage};

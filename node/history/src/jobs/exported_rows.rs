@@ -1,8 +1,5 @@
 //! Five-minute rows and rows of days, made from tables for other programs.
 //!
-//! Owns: making these rows.
-//! Does not own: listing segments (`tidemark segments`), retention periods (`retention`).
-//!
 //! Invariant: an export writes no record, so it changes no answer.
 
 use super::files::inputs::{SegmentInput, by_schema};

@@ -1,8 +1,5 @@
 //! Import: writes a compacted day straight from its blocks, as the demo does before its nodes start.
 //!
-//! Owns: the flushes that the blocks would have become.
-//! Does not own: the compacted form, and the replacement (`steps`).
-//!
 //! Invariants:
 //! * The result is that of one flush per bucket and a compaction, without the hundreds of small objects in between.
 //! * An import never hides a commit or a replacement. It fails instead.

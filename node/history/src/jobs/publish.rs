@@ -1,7 +1,4 @@
 //! History for extensions that publish it in another form.
-//!
-//! Owns: the segments that make up the rows of a day, and reading them.
-//! Does not own: the published files ([`Publisher`]).
 
 use super::files::batches::{ShardBatch, divide_into_batches};
 use super::files::inputs::{InputGroup, InputLoader, by_schema};

@@ -1,7 +1,4 @@
 //! Receipts: accounts of the events of each site and bucket.
-//!
-//! Owns: reading them from facts of segments, for tests that run without a node.
-//! Does not own: facts of open buckets (`tidemark_model::data::shard`).
 
 use crate::catalog::{Catalog, DayForm, DayHistory, History};
 use crate::day::DayStart;

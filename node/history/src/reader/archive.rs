@@ -1,7 +1,4 @@
 //! Reads the blocks that a flush has committed.
-//!
-//! Owns: finding a flush in the table of its day, and keeping that table for the next flush.
-//! Does not own: the formats (`format`), fetching bytes and retries (the callers).
 
 use crate::catalog::part::flush_id;
 use crate::format::SegmentError;

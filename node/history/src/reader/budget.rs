@@ -1,7 +1,4 @@
 //! The threads and memory that reads use.
-//!
-//! Owns: the limit on bytes in flight, and keeping decoded rows reserved.
-//! Does not own: the order among queries (`tidemark_server::work::lanes`), the size of decoded rows (`format`).
 
 use super::error::ReadError;
 use crate::format::SegmentError;

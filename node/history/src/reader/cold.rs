@@ -1,7 +1,4 @@
 //! Cached reads of cold tables.
-//!
-//! Owns: the order of cache, footer, plan, fetch and scan.
-//! Does not own: the plan and the scan (`cold`), the caches (`memory_cache`, `disk_cache`).
 
 use super::error::ReadError;
 use super::fetch::{ByteSource, take_parts, with_second_try};

@@ -1,7 +1,4 @@
 //! Decodes bytes of segments into frames. This is CPU work without I/O.
-//!
-//! Owns: the parsed footer of a segment, and making frames of its rows.
-//! Does not own: reading bytes (`fetch`), caching results (`memory_cache`).
 
 use super::scan_request::ScanRequest;
 use super::shard_filter::{RowShardFilter, SegmentFilter, ShardFilter};

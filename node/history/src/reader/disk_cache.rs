@@ -1,7 +1,6 @@
 //! Cache of byte ranges of segments, as files in a folder.
 //!
-//! Owns: the index of the files, writing, reading and evicting them.
-//! Does not own: verifying the bytes against the commit. The caller verifies them, and discards bad ones.
+//! The caller verifies the bytes against the commit, and discards bad ones.
 //!
 //! Invariants:
 //! * The files never exceed the limit, not even during a write.

@@ -1,6 +1,4 @@
 //! Errors of reading segments.
-//!
-//! Owns: classifying errors by their remedy.
 
 use crate::format::SegmentError;
 use crate::store::StoreError;

@@ -1,7 +1,4 @@
 //! Fetches bytes of segments from the disk cache or from the store.
-//!
-//! Owns: the choice of the source, and retries.
-//! Does not own: choosing the bytes (`decode`), verifying them, the limit on bytes in flight (`budget`).
 
 use super::budget::{FetchRoom, ReadBudget};
 use super::disk_cache::DiskCache;

@@ -1,7 +1,4 @@
 //! Cached reads of tables and of segments of rows.
-//!
-//! Owns: the order of cache, plans, fetch and decoding, for one request or several.
-//! Does not own: the plans and decoding (`decode`), the caches (`memory_cache`, `disk_cache`).
 
 use super::decode::{FrameDecoder, LoadedFrames, OpenSegment, SizedFrames, check_whole};
 use super::fetch::{ByteSource, take_parts, with_second_try};

@@ -1,7 +1,4 @@
 //! Memory cache of footers and decoded frames.
-//!
-//! Owns: the cache keys, the size of each entry, and the limit on their total.
-//! Does not own: decoding (`decode`).
 
 use super::decode::{LoadedFrames, OpenSegment};
 use super::scan_request::ScanRequest;

@@ -1,9 +1,5 @@
 //! Cached reads of segments for queries.
 //!
-//! Owns: fetching no more of a segment than a query needs, fetching no byte twice, and the caches.
-//! Does not own: choosing segments (`catalog`), their format (`format`), answering queries
-//! (`tidemark_model::query::scan`).
-//!
 //! ```text
 //! frames(segment, ScanRequest, ShardFilter) ──> footer ──> frames ───> without the buckets that memory answers for
 //!                                               cached     cached        memory_cache.rs

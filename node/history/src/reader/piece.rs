@@ -1,7 +1,4 @@
 //! File format of the disk cache: one byte range of an object per file.
-//!
-//! Owns: the name of the file, its header, and verifying its content.
-//! Does not own: the set of files (`disk_cache`).
 
 use bytes::Bytes;
 use std::ops::Range;

@@ -1,7 +1,4 @@
 //! Request for rows of a segment.
-//!
-//! Owns: the request, its digest, and its conversion to a selection.
-//! Does not own: the included shards and buckets (`shard_filter`).
 
 use super::shard_filter::RowShardFilter;
 use crate::format::scan::digest::Digest;

@@ -1,7 +1,4 @@
 //! Filter for rows by shard and bucket.
-//!
-//! Owns: the filter, and its application to one segment.
-//! Does not own: the reasons (the node's shards know the buckets that memory answers for).
 
 use crate::format::ShardSet;
 use std::collections::BTreeMap;

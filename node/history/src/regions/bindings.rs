@@ -1,7 +1,6 @@
 //! Log of the bindings with which a region has run.
 //!
-//! Owns: the objects `regions/bindings/<number>`. They are numbered from 1, created only if absent, and never deleted.
-//! Does not own: their meaning (`tidemark_model::cluster::binding_log`).
+//! The objects `regions/bindings/<number>` are numbered from 1, created only if absent, and never deleted.
 
 use crate::store::{Store, StoreError};
 use prost::Message as _;

@@ -1,8 +1,5 @@
 //! Days that another region copies as files, because their blocks are gone with their raw events.
 //!
-//! Owns: the days that count as old, their files without bound sites, and adopting them into a store.
-//! Does not own: moving the bytes (`tidemark-node`).
-//!
 //! Invariants:
 //! * A store adopts only days of which it has nothing, because files cannot be merged by identity.
 //! * Days that share a file are adopted together or not at all. A month that had the events of a day in two files would count them twice.

@@ -1,8 +1,5 @@
 //! Parts of blocks that go from the commits of one region into those of another.
 //!
-//! Owns: reading the wanted parts of a bucket, and writing them as a table.
-//! Does not own: choosing the blocks, and the commit (`tidemark-node`).
-//!
 //! A table has only those events of a block that belong to its bucket. Such a part must not pass through a shard, which would take the
 //! other parts for repetitions. It goes into a commit instead: commits cover a block bucket by bucket.
 //!

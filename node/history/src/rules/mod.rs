@@ -1,7 +1,4 @@
-//! Rules: the settings of a node that shape stored data, as it has recorded them in the store.
-//!
-//! Owns: the objects `rules/node-<id>`, and the rules that hold while nodes differ.
-//! Does not own: applying them (`compact`, `retention`), the effects of a change (`losses`), the shard count (`probe`).
+//! Rules: the settings of a node that shape stored data, as the node has recorded them in the object `rules/node-<id>`.
 //!
 //! Each node writes its object at its start, and again every [`RECORD_EVERY`]. So the age of an object shows whether its node was in use at the
 //! same time as the others. In a copy of a store all objects are new, which only keeps more. The order of the records decides the schema, so it

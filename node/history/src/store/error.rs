@@ -1,6 +1,4 @@
 //! Errors of a store.
-//!
-//! Owns: classifying errors by their remedy.
 
 use super::identity::StoreIdentity;
 use super::remedy;

@@ -1,8 +1,5 @@
 //! Store that fails, for tests (feature `test-util`).
 //!
-//! Owns: failures of the kinds that real stores have, reproducible by a seed.
-//! Does not own: the objects (the inner store).
-//!
 //! ```
 //! # use std::sync::Arc;
 //! # use object_store::memory::InMemory;

@@ -1,7 +1,6 @@
 //! Local folder as a store.
 //!
-//! Owns: opening the folder once it exists. Its file system may be mounted after the start of the process.
-//! Does not own: the operations (`Store`).
+//! The folder is opened once it exists, because its file system may be mounted after the start of the process.
 
 use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;

@@ -1,7 +1,4 @@
 //! Identity of a store. It distinguishes the store from an empty mount point, and from another store in its place.
-//!
-//! Owns: the number and its text form.
-//! Does not own: reading it from a store and checking it (`Store`), the expected identity (`join`, `known_store`).
 
 use std::fmt;
 use std::str::FromStr;

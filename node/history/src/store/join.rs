@@ -1,7 +1,6 @@
 //! Joining a store. A member that has joined uses the store for as long as it runs.
 //!
-//! Owns: the order of the checks: the store is the expected one, is fit for use, and belongs to this cluster.
-//! Does not own: the checks of fitness and cluster (`probe`), the expected store (`known_store`).
+//! The join checks, in this order, that the store is the expected one, is fit for use, and belongs to this cluster.
 //!
 //! Invariant: the join writes nothing to a store that is not the expected one.
 

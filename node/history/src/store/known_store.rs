@@ -1,7 +1,6 @@
 //! Record of the store that a node writes to, in the data folder of the node.
 //!
-//! Owns: the file `store`, one line: the identity and location of the store, or `none` before the first join.
-//! Does not own: checking the store against the record (`join`, `store`).
+//! The file `store` has one line: the identity and location of the store, or `none` before the first join.
 //!
 //! A data folder of a version without this file has a journal and no file. Its store is unknown, and contains history.
 

@@ -1,7 +1,4 @@
-//! Link to a store, which all concurrent transfers share.
-//!
-//! Owns: the time that a transfer gets for its bytes.
-//! Does not own: detecting dead connections (`cloud::client`).
+//! Time limits of the concurrent transfers that share the link to a store.
 //!
 //! The progress of an upload is hidden in the buffers of the system. So the limit assumes the slowest accepted link, and gives each
 //! transfer an equal share of it.

@@ -1,7 +1,4 @@
 //! Location of a store in settings.
-//!
-//! Owns: the text form of locations, and the errors of opening one.
-//! Does not own: opening the store (`open`).
 
 use super::remedy;
 use std::fmt;

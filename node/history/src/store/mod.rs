@@ -1,8 +1,5 @@
 //! Object store of history.
 //!
-//! Owns: the few operations that history needs, their time limits, checking the identity, and classifying errors.
-//! Does not own: retries (`retry`), paths (`paths`), testing the guarantees of a store (`probe`).
-//!
 //! Invariant: [`Store::create`] never returns [`CreateOutcome::Created`] if the object at the path has other bytes.
 
 mod cloud;

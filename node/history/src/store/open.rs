@@ -1,7 +1,4 @@
 //! Opens the store at a location.
-//!
-//! Owns: the choice of the client, and creating folders.
-//! Does not own: the text form of locations (`location`), settings of clouds (`cloud`).
 
 use super::location::{OpenError, StoreLocation};
 use super::{cloud, folder};

@@ -1,8 +1,5 @@
 //! Paths of objects in the store.
 //!
-//! Owns: the path of each kind of object, and parsing it.
-//! Does not own: the content of the objects.
-//!
 //! Invariant: formatting a parsed path returns the same text.
 
 use crate::day::{BucketText, DayStart};

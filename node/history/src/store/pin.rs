@@ -1,7 +1,4 @@
 //! Pin of a store to its identity.
-//!
-//! Owns: the expected identity, and the age of its last check.
-//! Does not own: reading the identity of the store (`Store`).
 
 use super::identity::StoreIdentity;
 use parking_lot::Mutex;

@@ -1,7 +1,4 @@
 //! Checks of a store: it creates objects atomically, and it belongs to this cluster.
-//!
-//! Owns: the test of create-if-absent, and the facts that all members of a store agree on (the object `cluster`).
-//! Does not own: retries while the store is unavailable.
 
 use crate::format::STORE_FORMAT;
 use crate::format::record::{self, RecordError, RecordKind};

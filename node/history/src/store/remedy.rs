@@ -1,7 +1,4 @@
 //! Remedies for the errors of clouds and file systems.
-//!
-//! Owns: recognizing a cause by the code or text that a store sends.
-//! Does not own: the choice of errors to retry (`error`).
 
 use super::error::refused_status;
 use std::error::Error;

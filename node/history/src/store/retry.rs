@@ -1,7 +1,4 @@
 //! Retries with exponential backoff.
-//!
-//! Owns: repeating an operation, and the time limit.
-//! Does not own: the delays ([`Backoff`]), the choice of errors to retry (`Retryable`), the random seed (an argument).
 
 use std::fmt;
 use std::time::Duration;

@@ -1,9 +1,7 @@
 //! S3 server in this process, for tests (feature `test-util`).
 //!
-//! Owns: buckets in memory, and the requests that stores send: whole objects and ranges, creation if absent, deletion,
-//! listing in pages. Writing and reading single objects also works for clients of Google Cloud Storage and Azure Blob
-//! Storage.
-//! Does not own: signatures, which it does not check, and uploads in parts, which stores do not use.
+//! The server does not check signatures, and has no multipart uploads, which stores do not use. Clients of Google Cloud Storage and Azure Blob Storage can also
+//! write and read single objects.
 
 use axum::Router;
 use axum::body::{Body, Bytes};

@@ -1,9 +1,5 @@
 //! HTTP transport to remote stores.
 //!
-//! Owns: choosing the requests with a read timeout, and keeping the status of a refusal.
-//! Does not own: requests and signatures (`object_store`), classifying refusals (`error`), the time limit of a whole call
-//! (`Store`).
-//!
 //! The read timeout of the client runs from the start of a request to its response. A longer upload would fail at every
 //! retry, even if it makes steady progress. So uploads have no read timeout. The time limit of the whole call, which grows
 //! with the size, ends them.

@@ -1,7 +1,4 @@
 //! Search for objects that a lifecycle rule has archived. A store lists them like others, but refuses to read them.
-//!
-//! Owns: the sample that each backup reads.
-//! Does not own: copying these objects again (`backup`).
 
 use super::{RetryingStore, TransferError, run_all};
 use crate::store::ObjectInfo;

@@ -1,8 +1,5 @@
 //! Backups: states of a store at several times, in one location.
 //!
-//! Owns: taking, listing, checking, restoring and expiring them.
-//! Does not own: the choice of objects (`snapshot`), the text of a manifest (`manifest`).
-//!
 //! Backups share their objects, which are named `objects/<path>.<checksum>`. The path alone is not unique: after a restore,
 //! other commits take the same numbers.
 //!

@@ -1,8 +1,5 @@
 //! Manifest of one backup: the objects that the store had.
 //!
-//! Owns: its name and its text.
-//! Does not own: the objects (`backup`).
-//!
 //! ```text
 //! tidemark backup 1
 //! <identity of the store>

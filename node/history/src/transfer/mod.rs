@@ -1,8 +1,6 @@
 //! Copies of a store in use: backups, restores, and moves to another location.
 //!
-//! Owns: reading objects with their checksums, and the notes in the object `identity` that keep
-//! nodes away from an incomplete or retired store.
-//! Does not own: the objects that a copy needs (`snapshot`), the form of a backup (`backup`), the hand-over of a move (`relocation`).
+//! Notes in the object `identity` keep nodes away from an incomplete or retired store.
 //!
 //! A copy follows one snapshot of the catalog. A copy that follows folders can get a replacement without the files that it
 //! names.

@@ -1,8 +1,5 @@
 //! Move of a store to another location, while nodes use it.
 //!
-//! Owns: the order of copying, retiring the old location, and giving its identity to the new one.
-//! Does not own: the choice of objects (`snapshot`), the checks of the identity (`store`).
-//!
 //! A node checks the identity of its store after each write and each list, and trims its journal only then. So once the old
 //! location has lost its identity, every event is in a commit that the last pass sees, or stays in a journal.
 //!

@@ -1,7 +1,6 @@
 //! Objects that a copy of a store needs.
 //!
-//! Owns: the list of derived objects, which a copy leaves out. It takes every other object, also of kinds that this version does not know.
-//! Does not own: copying (`backup`, `relocation`).
+//! A copy leaves out only the derived objects. It takes every other object, even of a kind that this version does not know.
 
 use super::{LOST_AND_FOUND, RetryingStore, StoredObject, TransferError, is_placeholder, manifest};
 use crate::catalog::{Catalog, RefreshScope};

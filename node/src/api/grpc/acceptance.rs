@@ -1,7 +1,4 @@
 //! `Acceptance`: tells other nodes the rules and blocks that a first attempt of a batch may have met.
-//!
-//! Owns: the messages of this service.
-//! Does not own: the rules (`crate::ingest::acceptance`), the use of the blocks (`ingest::repetitions`).
 
 use super::{Inner, Services};
 use crate::committed::history::HistoryError;

@@ -1,7 +1,4 @@
 //! `Admin`: for operators, and for clients that send blocks directly to their owners.
-//!
-//! Owns: the messages of this service.
-//! Does not own: membership, placement and receipts.
 
 use super::cluster::forgotten_node;
 use super::reads::{in_time, reserved};

@@ -1,7 +1,4 @@
 //! `Cluster`: calls between members.
-//!
-//! Owns: the messages of this service.
-//! Does not own: counting blocks (`router`), parts of answers (`partials`), comparing blocks (`anti_entropy`).
 
 use super::follow::{FollowStream, follow};
 use super::reads::in_time;

@@ -1,7 +1,4 @@
 //! `Edges`: passes hashes from each edge to the others.
-//!
-//! Owns: the choice of the node at which all edges meet, and the wait of a poll.
-//! Does not own: the hashes (`log`).
 
 mod log;
 

@@ -1,7 +1,4 @@
 //! Calls of `Cluster` for single events.
-//!
-//! Owns: the messages of these calls.
-//! Does not own: finding the events (`stored_events`).
 
 use super::{Inner, schema_mismatch};
 use crate::shard::ShardReader;

@@ -1,7 +1,4 @@
 //! The call of `Cluster` for the changes of live queries.
-//!
-//! Owns: the checks that all its sites share, a task for each batch of them, and the messages.
-//! Does not own: the changes (`query::live`), first answers (`partials`).
 
 use super::Inner;
 use crate::query::cursor::watermark::SnapshotName;

@@ -1,7 +1,4 @@
 //! Health of a node, for members, operators and `tidemark doctor`.
-//!
-//! Owns: collecting the values.
-//! Does not own: the values (`anti_entropy`, `metrics::flow`, `admission`, `history`, the journal), judging them.
 
 use super::{Inner, Services};
 use crate::api::http::readiness;

@@ -1,7 +1,4 @@
 //! `Ingest`: receives events.
-//!
-//! Owns: the streams, and accepting batches of rows.
-//! Does not own: accepting blocks (`blocks`), splitting batches into blocks (`rows`), replicating blocks (`router`).
 
 mod block_scope;
 mod blocks;

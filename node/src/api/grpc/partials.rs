@@ -1,7 +1,4 @@
 //! Calls of `Cluster` for parts of answers.
-//!
-//! Owns: checking each request, and the facts and encoding of its reply.
-//! Does not own: answering (`query`).
 
 use super::reads::reserved;
 use super::{Inner, schema_mismatch};

@@ -1,7 +1,6 @@
 //! Queries that do not fit this node's schema, while dimensions and measures are added member by member.
 //!
-//! Owns: separating such queries from malformed ones, and the status that they get. An answer would contain zeros that look like numbers.
-//! Does not own: parsing queries (`tidemark_model::query`), choosing another node (the coordinator).
+//! The node refuses such a query, because an answer would contain zeros that look like real numbers.
 
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::schema::Schema;

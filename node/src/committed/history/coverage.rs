@@ -1,7 +1,4 @@
 //! Loads the coverage of compacted days.
-//!
-//! Owns: reading it for single buckets (`commit_snapshot`) and for recent blocks (`committed_blocks`), and the days that stay loaded.
-//! Does not own: the lookups.
 
 use super::{BACKOFF, HistoryError, NodeHistory};
 use crate::committed::commit_snapshot::CommitSnapshot;

@@ -1,7 +1,6 @@
 //! Sites of the committed events.
 //!
-//! Owns: the sites that records do not list, because they have too many. The footers of their segments have the names.
-//! Does not own: the sites of uncommitted events (`shard`), the limit of a record (`tidemark_history::catalog::commit`).
+//! A record with too many sites does not list them. The footers of its segments have the names.
 
 use super::NodeHistory;
 use super::follow::LOOK_EVERY;

@@ -1,8 +1,5 @@
 //! The positions of a cursor, up to which all queries of a screen read.
 //!
-//! Owns: the position of each bucket in a snapshot, hiding later events, and keeping the positions for further calls.
-//! Does not own: the choice of buckets for a query (`crate::shard`), rewinding one (`tidemark_model::data::frame`).
-//!
 //! A watermark holds no bucket, so shards go on counting without a copy. Later events show only if their bucket is committed, evicted or
 //! rebuilt before the last query has read it.
 

@@ -1,8 +1,5 @@
 //! The sites of a call that are followed in one computation.
 //!
-//! Owns: the size of a batch, and the list of sites that would delay one.
-//! Does not own: the computation (`follow`).
-//!
 //! A shard gains few events of a site in a tick, and loading its columns costs more than copying those. A batch loads them once.
 
 use parking_lot::Mutex;

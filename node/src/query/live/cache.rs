@@ -1,8 +1,5 @@
 //! The live queries that this node keeps.
 //!
-//! Owns: their keys, locks, versions and memory, and eviction.
-//! Does not own: their contents (`kept`).
-//!
 //! The cache is limited by queries and bytes. A site evicts its own entries, the least recently used first, and the [`IDLE`] ones of others.
 
 use super::kept::KeptQuery;

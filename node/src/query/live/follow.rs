@@ -1,7 +1,4 @@
 //! The usual update of live queries: those of some sites in one computation, which reads only memory.
-//!
-//! Owns: its turn, and the choice between no change, an increment, and giving up.
-//! Does not own: the checks of the call (`crate::api`), the choice of the sites (`batches`), first answers and moved ranges (`live`).
 
 use super::batches::Batches;
 use super::cache::LockedEntry;

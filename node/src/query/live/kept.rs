@@ -1,8 +1,5 @@
 //! The state of a live query between its updates.
 //!
-//! Owns: applying new events and moves of the range, and the list of what must be read after that.
-//! Does not own: reading (`live`), finding changes (`cursor`), increments (`tidemark_model::query::partial`).
-//!
 //! Invariant: the total and its unread spans, and each piece, are the result of the query at the cursor. So an update can be cancelled anywhere.
 
 use crate::query::cursor::{Changes, Cursor, Tick};

@@ -1,8 +1,5 @@
 //! Answers repeated queries at the cost of what has changed.
 //!
-//! Owns: the steps of an update that replies with the whole partial.
-//! Does not own: increments (`follow`), finding changes (`cursor`), applying them (`kept`), reading what they leave open (`refill`), limits (`cache`).
-//!
 //! ```text
 //! once for a site:  visit each shard --> cursor, and the changes since the cursors of its queries
 //! usually:          apply the changes --> increment

@@ -1,7 +1,4 @@
 //! Reads what the state of a live query lacks.
-//!
-//! Owns: the reads of gained spans, of pieces, and of everything.
-//! Does not own: a read (`read`), the spans (`kept`, `spans`).
 
 use super::kept::{KeptQuery, Piece, Total};
 use super::{Update, cache};

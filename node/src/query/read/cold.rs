@@ -1,7 +1,4 @@
 //! A cold table as a source of a pass.
-//!
-//! Owns: the request for the part of the table that the pass needs, and scanning its rows.
-//! Does not own: reading it for several queries (`shared_reads`).
 
 use super::{Reading, count_rows, order_measure};
 use crate::query::part_readers::{PartReaders, digest};

@@ -1,7 +1,4 @@
 //! Fit of daily rows to the time steps of a query.
-//!
-//! Owns: whether each row is within one step, and the dates of rows that follow another time zone.
-//! Does not own: the division of a day into rows (`tidemark_history::format::day_rows`), the choice of segments (`segment_selection`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::{DayDivision, ZoneDivision};

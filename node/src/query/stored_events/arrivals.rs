@@ -1,7 +1,4 @@
 //! Events that arrive, for callers that follow them.
-//!
-//! Owns: the events of journal blocks that were appended after a place, and noticing that a commit has taken some away.
-//! Does not own: the time of the next call (the coordinator).
 
 use super::sources::has_commits_since;
 use super::{EventFinder, read_block};

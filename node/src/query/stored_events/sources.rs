@@ -1,7 +1,4 @@
 //! Journal blocks and tables that a search has to read.
-//!
-//! Owns: choosing them by time and site, and the gaps of the archive.
-//! Does not own: reading them (`stored_events`).
 
 use super::{PARALLEL, SearchJob};
 use crate::committed::history::{HistoryError, NodeHistory};

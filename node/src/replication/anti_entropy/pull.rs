@@ -1,7 +1,4 @@
 //! Pulls blocks from another node.
-//!
-//! Owns: requesting missing blocks, counting them, and reporting the shards that lack none of them any more.
-//! Does not own: the reason why blocks are missing.
 
 use super::{AntiEntropy, COMPARE_WITHIN};
 use crate::replication::router::LocalBlock;

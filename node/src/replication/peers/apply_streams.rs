@@ -1,8 +1,5 @@
 //! Streams that carry blocks to one node.
 //!
-//! Owns: a pool of open streams.
-//! Does not own: the number of concurrent requests, which bounds the pool, and their timeout (`send_queue`).
-//!
 //! A call takes three writes, new tasks and all middleware on both sides. A message on an open stream takes one write. Each stream has one
 //! request at a time, and is dropped after any error or timeout, so a reply cannot be taken for that of another request.
 

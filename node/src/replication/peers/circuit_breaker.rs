@@ -1,6 +1,6 @@
 //! Circuit breaker for a failing node.
 //!
-//! Owns: the number of failures that opens it, and the time until the next attempt. Pure: times are arguments.
+//! The functions are pure: times are arguments.
 
 use std::time::Duration;
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Refusals of a node whose journal is full.
 //!
-//! Owns: the last refusal, and the time for which it stands for all blocks. Pure: times are arguments.
+//! The last refusal stands for all blocks for a while. The functions are pure: times are arguments.
 //!
 //! The owners of a block get it at the same time. If one of them is full, the others would count each block that is refused.
 

@@ -1,8 +1,5 @@
 //! Queue of blocks to one node.
 //!
-//! Owns: the order of the blocks, the size and number of calls, and the reply for each batch.
-//! Does not own: the decision to call a failing node (`circuit_breaker`).
-//!
 //! Batches gather during a call and are sent together in the next one: a call costs tens of microseconds, however many blocks it has.
 
 use super::apply_streams::ApplyStreams;

@@ -1,7 +1,4 @@
 //! Store of the other nodes, asked for before a new node joins one: an empty folder may be a store that is not mounted here.
-//!
-//! Owns: asking the nodes in view once, briefly.
-//! Does not own: joining a store (`tidemark-history`), which store a node that ran before expects (`history`).
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;

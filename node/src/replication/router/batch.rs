@@ -1,8 +1,5 @@
 //! A batch of blocks on its way to their owners.
 //!
-//! Owns: one message for each owner, merging the owners' replies for each block, and sending blocks again while views differ.
-//! Does not own: the owners of a block (`super`), queues and calls (`peers`).
-//!
 //! A block is acknowledged as soon as its own owners have replied, so a slow node delays no blocks of other nodes.
 
 use super::{AdmittedBlock, LocalBlock, Router};

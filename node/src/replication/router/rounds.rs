@@ -1,7 +1,6 @@
 //! Group commit: replicates the batches of several senders as one.
 //!
-//! Owns: the batches that wait for the next round, and returning each sender's acknowledgements together.
-//! Does not own: the time of a round (`pacing`), replication (`batch`). Permits bound the blocks that wait.
+//! Permits bound the blocks that wait for the next round.
 
 use super::pacing::{MAX_INTERVAL, Pacing, SenderPace};
 use super::{AdmittedBlock, Router, SettledBlock};

@@ -1,8 +1,5 @@
 //! Relation of a shard's buckets to commits.
 //!
-//! Owns: comparing a bucket with its commits when either changes, and the result until the next change.
-//! Does not own: the order of hand-overs (`crate::committed::hand_over`), the tables (`crate::committed::closed_tables`).
-//!
 //! An owner may have more or fewer blocks than a commit, which any owner may have made:
 //!
 //! | blocks of the shard's bucket | the bucket | committed events are read from |

@@ -1,7 +1,4 @@
 //! Receipts of a shard's uncommitted blocks.
-//!
-//! Owns: collecting receipts from memory, and from the journal for partly committed buckets.
-//! Does not own: receipts of commits (`crate::query`).
 
 use super::ShardState;
 use crate::committed::commit_snapshot::{CommitSnapshot, UnloadedDay};

@@ -1,8 +1,5 @@
 //! Blocks that arrive although a commit covers them.
 //!
-//! Owns: deciding if such a copy has the times of the committed one.
-//! Does not own: the identities of committed blocks (`crate::committed::committed_blocks`), counting the copy (`state`).
-//!
 //! Commits cover a block bucket by bucket. A copy with the same times may have events that are not committed yet, and these count. A copy
 //! with other times has the same events in other buckets, and none of them may count.
 

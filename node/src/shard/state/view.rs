@@ -1,7 +1,4 @@
 //! View of a shard for a query.
-//!
-//! Owns: selecting the buckets of the shard that a query reads.
-//! Does not own: their relation to commits (`commits`), scanning them (`crate::query`).
 
 use super::ShardState;
 use super::commits::PartlyCommitted;

@@ -1,8 +1,5 @@
 //! This node's rules in the store, and those of the other nodes.
 //!
-//! Owns: the warnings about changed settings, recording the rules, and the nodes whose rules count.
-//! Does not own: the amounts and the agreement (`tidemark_history::rules`).
-//!
 //! Invariant: a node warns of a loss before it records the rules that allow it.
 
 use crate::committed::history::NodeHistory;

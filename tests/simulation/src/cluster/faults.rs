@@ -1,7 +1,4 @@
 //! Applies the faults of a schedule to a cluster.
-//!
-//! Owns: the mapping of node numbers to hosts, the effect of each fault, and the time until which answers may be stale.
-//! Does not own: the time of each fault (`run`), the checks (`tracker`, `finish`).
 
 use super::members::{self, ClusterSettings, DRAIN_TIMEOUT, DrainMillis};
 use super::schedule::Fault;

@@ -1,7 +1,4 @@
 //! Final checks of a simulation, after all faults have ended.
-//!
-//! Owns: waiting until each check can pass, and the checks.
-//! Does not own: ending faults (`faults`), checks during the simulation (`probe`).
 
 use super::faults::Cluster;
 use super::members::NODE_PORT;

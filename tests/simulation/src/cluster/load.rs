@@ -1,7 +1,4 @@
-//! Simulated load.
-//!
-//! Owns: a producer of blocks and a sender of rows. Both run until they are stopped, and then deliver their remaining events.
-//! Does not own: the events and their tracking (`tracker`).
+//! Simulated load: a producer of blocks and a sender of rows. When they are stopped, they deliver their remaining events.
 
 use super::members::{ClusterSettings, NODE_PORT};
 use super::query::link;

@@ -1,7 +1,4 @@
 //! Simulated nodes and coordinators.
-//!
-//! Owns: their settings, and starting them with the services of a host.
-//! Does not own: the times at which they start and end (`run`).
 
 use crate::context::HostContext;
 use parking_lot::Mutex;

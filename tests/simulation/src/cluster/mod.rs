@@ -1,8 +1,5 @@
 //! Simulated clusters: nodes, coordinators and producers, injected faults, and checks.
 //!
-//! Owns: starting a cluster on simulated hosts, fault schedules, load with delivery tracking, and the checks.
-//! Does not own: the product; the simulated world (`crate::world`).
-//!
 //! ```text
 //! schedule.rs ── faults and their times ──> run.rs ──> members.rs: nodes and coordinators on hosts
 //!                                       │  ├────> load.rs: producers ──> tracker.rs <── probe.rs: queries

@@ -1,7 +1,4 @@
 //! Queries a cluster while faults are active.
-//!
-//! Owns: querying coordinators at intervals, and checking the answers with the tracker.
-//! Does not own: the queries (`query`).
 
 use super::members::ClusterSettings;
 use super::tracker::{Counts, SharedTracker, format_time};

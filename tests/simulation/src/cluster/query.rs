@@ -1,7 +1,4 @@
 //! Queries to members.
-//!
-//! Owns: querying views, and parsing answers.
-//! Does not own: the expected counts (`tracker`).
 
 use super::members::COORDINATOR_PORT;
 use super::tracker::{Counts, SITE};

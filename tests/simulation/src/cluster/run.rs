@@ -1,7 +1,4 @@
 //! Runs one simulation: starts a cluster, injects faults under load, heals everything, and checks all counts.
-//!
-//! Owns: the order of these steps, and the outcome.
-//! Does not own: faults (`schedule`, `faults`), checks (`tracker`, `probe`, `finish`).
 
 use super::faults::Cluster;
 use super::members::ClusterSettings;

@@ -1,7 +1,4 @@
 //! Fault schedules, as a function of the seed.
-//!
-//! Owns: generating and printing schedules.
-//! Does not own: applying the faults (`faults`).
 
 use crate::disk::DiskFaults;
 use crate::net::LinkQuality;

@@ -1,7 +1,4 @@
 //! Tracks the delivery of simulated events.
-//!
-//! Owns: numbered events, sent and acknowledged counts by cell (bucket and URL), the bounds of correct answers, and the list of violations.
-//! Does not own: sending (`load`), queries (`probe`, `query`).
 
 use super::shop::Sales;
 use parking_lot::{Mutex, MutexGuard};

@@ -1,7 +1,4 @@
 //! Bodies of requests and responses on the simulated network.
-//!
-//! Owns: reading a body from an inbox, and sending a body in pieces.
-//! Does not own: the transport (`net/connection`).
 
 use crate::net::connection::Inbox;
 use crate::net::piece::Piece;

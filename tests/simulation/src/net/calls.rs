@@ -1,8 +1,5 @@
 //! Calls over connections of the simulated network.
 //!
-//! Owns: the order of pieces in each direction, stalling during a cut, and breaking connections.
-//! Does not own: both ends (`link`, `serve`).
-//!
 //! A connection behaves like TCP: in each direction, pieces arrive in order and without gaps. It breaks if no round trip was possible for
 //! [`KEEP_ALIVE`], and at once if the other machine reports that its process has ended. There is no flow control, so the number of pieces
 //! in flight is unbounded.

@@ -1,7 +1,4 @@
 //! Connections on the simulated network.
-//!
-//! Owns: the state of a connection, and passing pieces to both ends.
-//! Does not own: delivery over the network (`calls`), both ends (`link`, `serve`).
 
 use super::host::{HostId, Process};
 use super::piece::Piece;

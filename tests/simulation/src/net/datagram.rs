@@ -1,7 +1,4 @@
 //! Datagrams on the simulated network.
-//!
-//! Owns: loss, duplicates and delay, and the size of a receive buffer.
-//! Does not own: the sockets of hosts (`datagrams`).
 
 use super::host::{HostId, Process};
 use super::state::{Datagram, Message, Net, NetState, Socket};

@@ -1,7 +1,4 @@
 //! Datagram sockets on the simulated network.
-//!
-//! Owns: the socket.
-//! Does not own: the delivery of datagrams (`net`).
 
 use crate::net::{Net, Process};
 use bytes::Bytes;

@@ -1,8 +1,5 @@
 //! Client side of calls on the simulated network.
 //!
-//! Owns: opening and reopening connections, and sending calls.
-//! Does not own: the transport (`net/connection`).
-//!
 //! It behaves like HTTP/2 over TCP. A link has one connection, which is opened by one call at a time within [`CONNECT_TIMEOUT`]. A call
 //! fails after its deadline (`grpc-timeout`). Dropping a response cancels its call.
 

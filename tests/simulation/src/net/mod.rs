@@ -1,8 +1,5 @@
 //! Simulated network between hosts.
 //!
-//! Owns: latency and loss of messages, reachability of hosts, and the order of delivery: by time, then by the order of sending.
-//! Does not own: the content of messages (`datagram`, `calls`), running hosts (`host`).
-//!
 //! Messages are delivered between ticks, so each takes at least one tick.
 
 pub(crate) mod body;

@@ -1,7 +1,4 @@
 //! Pieces of calls.
-//!
-//! Owns: the types of pieces, and their form in a trace.
-//! Does not own: their order (`net/connection`).
 
 use bytes::Bytes;
 use http::HeaderMap;

@@ -1,7 +1,4 @@
 //! Server side of calls on the simulated network.
-//!
-//! Owns: passing incoming calls to the services, within the host's runtime.
-//! Does not own: the transport (`net/connection`).
 
 use crate::net::body::{self, Incoming};
 use crate::net::connection::{CallAddress, Direction, IncomingCall};

@@ -1,7 +1,4 @@
 //! State of the network, shared by hosts and the driver.
-//!
-//! Owns: hosts, links, connections, and the queue of messages in flight.
-//! Does not own: the handling of messages (`datagram`, `calls`), faults (`net`).
 
 use super::connection::{Connection, ConnectionId, Direction, Listener};
 use super::host::{HostId, HostStatus, LinkQuality, Process};

@@ -1,7 +1,4 @@
 //! Faults of hosts and links.
-//!
-//! Owns: crashes, pauses, wrong clocks, cuts, bad links, bad disks, and an unreachable store.
-//! Does not own: their effects (`net`, `host`, `disk`).
 
 use super::World;
 use crate::disk::{DiskFaults, SimDisk};

@@ -1,8 +1,5 @@
 //! Simulated world: hosts, their network, and time.
 //!
-//! Owns: ticks, the order in which hosts run, and faults of hosts.
-//! Does not own: the processes on the hosts.
-//!
 //! In each tick, due messages are delivered first. Then each host runs until the end of the tick, in the order in which hosts were added.
 
 mod events;

@@ -1,8 +1,5 @@
 //! Links that lose and delay packets.
 //!
-//! Owns: the fate of every packet between hosts on a VXLAN overlay network, and checksums that the kernel leaves to the network card.
-//! Does not own: the hosts, and the network below (`netns`).
-//!
 //! `tc netem` would do the same, but only if the kernel supports it. This module needs just a UDP socket: it is the remote end of each
 //! host's VXLAN device, so every packet passes through it.
 

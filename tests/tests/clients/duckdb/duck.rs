@@ -1,7 +1,4 @@
 //! DuckDB from the Python package index.
-//!
-//! Owns: installing it once, and running SQL.
-//! Does not own: skipping a test without it ([`Duck::install`] returns the reason).
 
 use serde_json::Value;
 use std::fs::{self, File};

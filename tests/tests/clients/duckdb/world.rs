@@ -1,7 +1,4 @@
 //! A node as a real process, the logs that are sent to it, and DuckDB.
-//!
-//! Owns: starting the node, sending logs, finding the committed files, and querying both systems.
-//! Does not own: the assertions.
 
 use super::BUSY;
 use super::duck::Duck;

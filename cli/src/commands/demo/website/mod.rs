@@ -1,7 +1,5 @@
 //! Website of the demo's newspaper, below `/demo/` of the coordinator, so that the overlay has a page to draw on.
 //!
-//! Owns: the routes and the HTML. Does not own: the links and their order (`tidemark_loadgen::traffic::newspaper`).
-//!
 //! Invariant: the homepage has exactly the links of the [`FrontPage`], in their order, because clicks name a link by its place.
 
 use axum::extract::State;

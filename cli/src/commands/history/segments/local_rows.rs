@@ -1,7 +1,4 @@
 //! Folder for the rows that `tidemark segments` computes without writing to the store.
-//!
-//! Owns: its place, its permissions, and the expiry of its files.
-//! Does not own: the rows and their names (`tidemark_history`).
 
 use anyhow::Context as _;
 use std::fs::{self, DirBuilder};

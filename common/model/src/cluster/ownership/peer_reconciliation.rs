@@ -1,8 +1,5 @@
 //! Peers that this node has reconciled its blocks with, and those that it has not.
 //!
-//! Owns: telling peers that compared their shards with this node before they became active from those that did not.
-//! Does not own: consequences for shards (`super`).
-//!
 //! A node that joins compares its shards with every node that it sees. Only then does it become active, in the incarnation after the one of
 //! the comparison. A peer that becomes active without a comparison did not see this node: it started alone, or with other nodes, and may have
 //! accepted events that are unknown here. Such a peer is *unreconciled* until its blocks are compared. So is a peer that owned no shard when

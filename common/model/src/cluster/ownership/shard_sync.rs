@@ -1,8 +1,5 @@
 //! Synchronization of one shard on this node with the blocks of other nodes.
 //!
-//! Owns: the comparisons of the shard, and the nodes that may have acknowledged blocks which this node lacks.
-//! Does not own: the view, and the consequences for other shards (`super`).
-//!
 //! Two kinds of nodes may have such blocks:
 //!
 //! * *Unreconciled* nodes accepted blocks while this node was away, or started alone. Each of them may have blocks of its own. A comparison

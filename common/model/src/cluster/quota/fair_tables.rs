@@ -1,7 +1,6 @@
 //! Tables in memory, one for each site or token, under a common limit.
 //!
-//! Owns: the choice of the owner that has to evict.
-//! Does not own: the entries and their order (each table). Owners come from settings, so their number is bounded.
+//! Owners come from settings, so their number is bounded.
 //!
 //! Invariant: a table within half of an equal share loses nothing. Of the others, the one with the oldest entry evicts, or else the largest.
 //! So quiet owners cannot take more than half of the memory from a busy one with unused entries.

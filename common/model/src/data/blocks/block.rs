@@ -1,8 +1,5 @@
 //! Blocks: small columnar batches of events of one shard.
 //!
-//! Owns: decoding a block's bytes into validated columns.
-//! Does not own: making blocks from rows (`split`), counting them (`frame`).
-//!
 //! Invariant: a [`DecodedBlock`] holds only valid ids and positions, so code that counts it needs no further checks.
 
 mod columns_ref;

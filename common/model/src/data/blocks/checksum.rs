@@ -1,8 +1,5 @@
 //! Checksum of a set of events, independent of their order and of their form.
 //!
-//! Owns: the hash of an event, and adding hashes up.
-//! Does not own: comparing checksums (`tidemark-node` at a flush, `tidemark-history` when it reads a table).
-//!
 //! Stored tables record this checksum, so the function must never change.
 
 use crate::data::blocks::block::DecodedBlock;

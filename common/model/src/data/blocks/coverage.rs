@@ -1,7 +1,6 @@
 //! Sets of blocks: the coverage of a frame, commit or shard.
 //!
-//! Owns: sets of block identities of one shard, by producer. Equal sets are equal values.
-//! Does not own: the contents of the blocks, the storage of sequence numbers (`seq_set`).
+//! Equal sets are equal values.
 
 mod seq_set;
 

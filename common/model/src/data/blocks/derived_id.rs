@@ -1,8 +1,5 @@
 //! Block identities that are derived from idempotency keys and event ids.
 //!
-//! Owns: the identity of a request with an idempotency key, and of an event with an id.
-//! Does not own: identities that producers count up (`block`).
-//!
 //! Every node derives the same identity from the same key. A retry is therefore idempotent on any path, also after a restart. Derived sequence
 //! numbers are hashes, so a set of them takes 16 to 32 bytes per block. Consecutive numbers take less than a byte.
 //!

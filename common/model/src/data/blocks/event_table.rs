@@ -1,8 +1,5 @@
 //! Events of blocks as a table, as the archive stores them.
 //!
-//! Owns: the columns of events, and changing them.
-//! Does not own: converting blocks to columns (`builder`) and back (`blocks`), the file format (`tidemark-history`).
-//!
 //! Invariant: blocks that are converted to a table and back have the same identities, events and rejections as before.
 
 mod blocks;

@@ -1,8 +1,5 @@
 //! Key salting for hot URLs, which have more events than one shard should receive.
 //!
-//! Owns: the threshold for hot URLs, and the names of their salted pages.
-//! Does not own: splitting batches (`split`), merging the salted pages of a URL (`scan`).
-//!
 //! The salted pages of `/a` are `/a#0` to `/a#15`. Canonical URLs have no fragment, so these names are unambiguous. A salted page has a shard as
 //! every page has, and code that stores, moves or counts pages needs to know nothing of salts. Only answers merge the pages into one URL. Salt 0 has
 //! the shard of the URL itself. Its presence tells that shard, and the code that merges its partials, that other shards have rows of the URL too.

@@ -1,7 +1,4 @@
 //! Assignment of URLs to shards.
-//!
-//! Owns: the stable hash of a (site, URL) pair, shard numbers and their count.
-//! Does not own: the nodes that hold a shard (`placement`).
 
 use std::fmt;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};

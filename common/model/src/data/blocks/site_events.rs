@@ -1,7 +1,6 @@
 //! Number of events per site in an encoded block.
 //!
-//! Owns: reading the counts without decoding the whole block, for code that forwards blocks and applies limits per site.
-//! Does not own: validation (`block`). A malformed block may have any counts here, and is rejected by its owner.
+//! The counts are read without decoding or validating the whole block. A malformed block may have any counts here; its owner rejects it.
 
 use crate::data::blocks::block::{MAX_BLOCK_EVENTS, read_lengths};
 use crate::data::wire::UintColumn;

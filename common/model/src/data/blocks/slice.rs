@@ -1,8 +1,5 @@
 //! Parts of blocks: the events of one bucket.
 //!
-//! Owns: selecting the part of a block that belongs to a bucket, and encoding events of a block.
-//! Does not own: storing the parts (`event_table`).
-//!
 //! Events that were rejected when the block was counted are stored as rejected. Recounting the archive therefore rejects the same events, even if the
 //! rules have changed since.
 //!

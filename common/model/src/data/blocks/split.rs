@@ -1,8 +1,5 @@
 //! Splits batches of events into blocks.
 //!
-//! Owns: validating the events of a batch, and assigning the valid ones to one block per shard.
-//! Does not own: sending and counting the blocks.
-//!
 //! Invariants:
 //! * The same batch always results in the same blocks, byte for byte, on any node or client with the same rules. This requires that the batch has a
 //!   seal time. Otherwise its time of receipt is used, and only the identities are the same.

@@ -1,8 +1,5 @@
 //! Removes events with unacceptable times from blocks.
 //!
-//! Owns: turning such events into receipts before a shard counts the block.
-//! Does not own: the limits on event times (`event::TimeRules`), writing columns (`slice`).
-//!
 //! A producer does not know `accept_late` of the nodes. The node that receives its block decides once, and the filtered block is that decision:
 //! owners, journals and other regions count it as it is. Rejected events are listed at the seal time. In their own buckets, an event of 2028 would
 //! keep its part of the journal until 2028, and events of two thousand days would cause two thousand commits.

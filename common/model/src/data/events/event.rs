@@ -1,7 +1,4 @@
 //! Limits of valid events.
-//!
-//! Owns: limits on events, and the rules for event times in batches and blocks.
-//! Does not own: URLs (`canonical`), assigning events to blocks (`split`).
 
 use crate::data::time::{BucketStart, EventTime};
 use std::time::Duration;

@@ -1,7 +1,4 @@
 //! Ids of stored events.
-//!
-//! Owns: deriving the id of an event from its place in a block.
-//! Does not own: ids that producers give to their events (`derived_id`).
 
 use crate::data::blocks::block::ProducerId;
 use crate::data::time::BucketStart;

@@ -1,7 +1,7 @@
 //! Events with borrowed texts, as the input of splitting.
 //!
-//! Owns: decoding an `Event` without copies, with the same result as a protobuf decoder, and removing white space around its names.
-//! Does not own: validation of the fields (`split`), including UTF-8.
+//! Decoding copies nothing. It gives the result of a protobuf decoder, except that it trims white space around names. `split` validates the fields, including
+//! their UTF-8.
 
 use crate::data::wire::{key, skip, take_bytes, take_varint};
 use bytes::Bytes;

@@ -1,8 +1,5 @@
 //! Lenient parsing of events in JSON.
 //!
-//! Owns: conversions of field values, splitting a body into its elements, and the repair of JSON that is invalid but unambiguous.
-//! Does not own: the names of fields (`post`), the clock of a sender (`sender_clock`), the validation of events (`split`).
-//!
 //! A value with one possible meaning is accepted. Any other value is an error, which names the field and its valid values.
 
 use crate::data::events::timestamp;

@@ -1,8 +1,5 @@
 //! Lists as values of a dimension: several authors or tags of one event.
 //!
-//! Owns: the dimensions that have lists, and the text that stands for a list.
-//! Does not own: filters and groups on lists (`query`).
-//!
 //! A list is stored as one text. So an event stays one row, and totals count it once.
 
 use crate::data::frames::cardinality::OTHER;

@@ -1,8 +1,5 @@
 //! Posts of events in JSON, as coordinators and edges receive them.
 //!
-//! Owns: splitting a body into elements, the fields of a post, the fields that all events have, and the report of a rejected element.
-//! Does not own: fields that only one receiver knows, the values of fields (`json`), the validation of events (`split`).
-//!
 //! A post is `{"site", "sent", "id", "events": []}`. An event is `{"url", "time", "kind", "visitor", "dimensions": {}, "values": {},
 //! "properties"}`. Fields that are null or absent are not set. Each element is parsed by itself, so an invalid one costs no other.
 

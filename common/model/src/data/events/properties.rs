@@ -1,7 +1,4 @@
 //! Properties of events: JSON that is kept with the raw event, and that no number includes.
-//!
-//! Owns: the limits of properties, and their column in blocks.
-//! Does not own: the event that they belong to (`block`), storing them (`event_table`).
 
 use crate::data::wire::{UintColumn, uint_column};
 use bytes::Bytes;

@@ -1,7 +1,4 @@
 //! Refunds: events whose amount lowers the revenue.
-//!
-//! Owns: their kinds, and the sign of their amounts.
-//! Does not own: the subtraction (`query::stories::revenue`).
 
 use crate::data::events::event::MAX_KIND_BYTES;
 use crate::data::schema::REVENUE;

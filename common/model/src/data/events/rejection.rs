@@ -1,7 +1,4 @@
 //! Explanations of rejected events, for their senders.
-//!
-//! Owns: the message for each reason, with the field, its value and a remedy.
-//! Does not own: the validation of events (`split`), elements that are not events (`json`).
 
 use crate::data::events::event::{MAX_AHEAD, MAX_KIND_BYTES, MAX_VALUE};
 use crate::data::events::event_ref::EventRef;

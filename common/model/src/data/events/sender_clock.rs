@@ -1,8 +1,5 @@
 //! Times of posts that say when they were sent.
 //!
-//! Owns: reading times by the clock of a sender, and converting them to that of the receiver.
-//! Does not own: the forms of a time (`json`), the limits on event times (`event`).
-//!
 //! Clocks of devices can be wrong by millennia. The distance between an event and its post is right nevertheless, so only this distance is used.
 
 use crate::data::events::json::{self, WrongValue};

@@ -1,6 +1,4 @@
 //! Parses the timestamp formats of servers and programs.
-//!
-//! Owns: the formats. Does not own: the position of a timestamp in a log line or event.
 
 use jiff::civil::{Date, DateTime};
 

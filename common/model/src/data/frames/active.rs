@@ -1,7 +1,4 @@
 //! Active visitors: distinct visitors of the last five minutes, in intervals of ten seconds.
-//!
-//! Owns: the intervals in the window at a given time.
-//! Does not own: the events of an interval (`frame::events`), answering queries (`scan`).
 
 use crate::data::time::{BucketStart, EventTime};
 use std::time::Duration;

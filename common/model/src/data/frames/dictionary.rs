@@ -1,7 +1,5 @@
 //! String interning: strings as small numbers.
 //!
-//! Owns: interning, and the text hash that all tables of this crate use.
-//!
 //! Invariant: equal strings have equal ids. Ids count up from 0 in the order of insertion, and never change.
 
 pub(crate) mod id_index;

@@ -1,8 +1,5 @@
 //! Frames: rows in memory, by column, as scans read them.
 //!
-//! Owns: the rows and their names, and counting the events of a block into them.
-//! Does not own: the assignment of events to buckets (`shard`), answering queries (`scan`).
-//!
 //! A shard has a frame for each bucket (five minutes), with a row for each event. A stored file is decoded into frames of buckets, days or longer
 //! spans, whose rows are sums of events.
 //!

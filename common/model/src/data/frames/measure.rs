@@ -1,8 +1,5 @@
 //! Mergeable aggregates.
 //!
-//! Owns: the column of one measure, over the rows of a frame or a partial.
-//! Does not own: the selection of events (`schema`, `frame`), rows (`frame`, `partial`).
-//!
 //! Each kind of measure has a file of its own. Counts and sums are integers that saturate: `min(a + b, MAX)` is still commutative and associative.
 
 pub mod distribution;

@@ -1,8 +1,5 @@
 //! URLs of all sites of a frame.
 //!
-//! Owns: the id of each URL within its site, and lookups by hash.
-//! Does not own: hashing pages (`sharding`), the rows of a URL (`frame`).
-//!
 //! Ids count within a site, so an array by URL has no entries of other sites.
 
 use crate::data::frames::dictionary::id_index::IdIndex;

@@ -1,7 +1,6 @@
 //! Sorted rows of frames, as segments store them.
 //!
-//! Owns: the conversion of frames in memory to sorted rows and back. Rows with equal keys are merged both ways.
-//! Does not own: the file format and location of segments (`tidemark-history`).
+//! The conversion from frames to rows and back merges rows with equal keys in both directions.
 //!
 //! Invariants:
 //! * The rows are a function of the contents of the frames. The order of the frames does not matter, bit for bit.

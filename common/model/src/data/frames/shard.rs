@@ -1,8 +1,5 @@
 //! One shard's buckets in memory.
 //!
-//! Owns: validating the events of a block, assigning them to buckets, and counting a block once.
-//! Does not own: the journal, messages and threads (`node`), commits (`tidemark-history`), the accepted age of events (`split`, `time_filter`).
-//!
 //! Invariants:
 //! * The numbers of a shard are a function of the set of applied blocks. Order and repetition do not matter.
 //! * No setting decides if an event counts. That was decided before the block was acknowledged.

@@ -1,8 +1,5 @@
 //! Combines the lists of dimensions and measures in settings.
 //!
-//! Owns: the precedence of names, and finding the defaults that a schema lacks.
-//! Does not own: the validation of the result (`schema`).
-//!
 //! Invariant: settings that are valid stay valid if a later version has more defaults, and the user's names keep their meanings.
 
 use super::own::{LATEST_DIMENSIONS, knows_later_defaults};

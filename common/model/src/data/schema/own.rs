@@ -2,9 +2,6 @@
 //!
 //! The defaults are three groups, in this order. *Early* ones are always defaults. *Later* ones are the user's if settings add them, or name a few
 //! of them in a whole list. The *latest* of those are the user's unless a whole list has all of them, or writes `default.NAME`.
-//!
-//! Owns: telling them from the defaults, and the order of exported columns, which depends on that.
-//! Does not own: leaving their values to the user (edges).
 
 use super::{DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};

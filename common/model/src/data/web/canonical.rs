@@ -1,8 +1,5 @@
 //! Canonical form of sites and URLs.
 //!
-//! Owns: the normalization of URLs.
-//! Does not own: the names of sites (`site`), events (`event`), the meaning of analytics parameters (`enrich`).
-//!
 //! A URL of the site itself, with or without `www.`, is reduced to its path (`/a`). A URL of another host stays complete
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
 //! are removed. So is the query, except for the parameters that the configuration names, in their original order.

@@ -1,8 +1,7 @@
 //! Derives dimensions of a request from its headers: device, browser and bot from the user agent, and source and channel from the referrer. Also
 //! decides if the request showed a page to a person.
 //!
-//! Owns: the tables, in this folder and in `data/`. Each can be extended by a line.
-//! Does not own: the headers themselves (access logs in `tidemark-logs`, requests of browsers in `tidemark-edge`).
+//! The tables are in this folder and in `data/`. One more line extends a table.
 //!
 //! All functions are pure, so reading a log twice results in the same events.
 

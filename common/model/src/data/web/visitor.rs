@@ -1,7 +1,4 @@
-//! Hashes of anonymous visitors.
-//!
-//! Owns: the hash of a client's address and user agent, with a secret salt; the forms of an address, and which addresses are one client.
-//! Does not own: the salts and their lifetime (edges, imports of logs).
+//! Hashes of anonymous visitors, from a client's address and user agent, with a secret salt.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;

@@ -1,7 +1,4 @@
-//! Estimates of visitors beside the exact numbers of their row.
-//!
-//! Owns: the bounds that these numbers give. 36,272 conversions cannot have 36,352 visitors.
-//! Does not own: the estimate (`unique`), its error in the facts (`answer`).
+//! Bounds that the exact numbers of a row put on its estimates of visitors: 36,272 conversions cannot have 36,352 visitors.
 
 use crate::data::events::event::OTHER_REQUEST;
 use crate::data::frames::measure::MeasureColumn;

@@ -1,8 +1,5 @@
 //! The first rows of a growing partial.
 //!
-//! Owns: their order from one answer to the next.
-//! Does not own: their numbers (`running`).
-//!
 //! A row that has not changed cannot enter the list, unless another one falls to its end. Only then are all rows compared again.
 
 use super::compare_rows;

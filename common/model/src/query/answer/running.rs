@@ -1,8 +1,5 @@
 //! An answer that follows a growing partial.
 //!
-//! Owns: the encoded rows from one answer to the next.
-//! Does not own: their order (`ranking`), the rules for their numbers and for the facts (`answer`).
-//!
 //! Invariant: the answer equals that of [`answer_within`] for the same partial.
 
 use super::bounds::Bounds;

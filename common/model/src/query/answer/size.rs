@@ -1,6 +1,4 @@
 //! Memory that partials and answers will take, estimated before they exist.
-//!
-//! Does not own: budgets (`tidemark_coordinator`).
 
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::frames::measure::distribution::{Distribution, SAMPLES_MAX};

@@ -1,8 +1,5 @@
 //! Answers whose rows stay encoded.
 //!
-//! Owns: the bytes and the digest of each row, and the change between two lists of rows.
-//! Does not own: the numbers of a row (`answer`), the form of tokens (`change`).
-//!
 //! A row is encoded and hashed once. Later answers and changes copy its bytes.
 
 use super::{Key, MAX_CLASSES};

@@ -1,7 +1,4 @@
 //! Facts that travel with the rows of a partial.
-//!
-//! Owns: merging them, and the limits of their lists.
-//! Does not own: their encoding (`super`), the facts of an answer (`answer`).
 
 use super::Gaps;
 use crate::data::frames::frame::MAX_MISSED_NAMES;

@@ -1,7 +1,4 @@
 //! Parts of the data that a node could not include in its reply.
-//!
-//! Owns: the cause of each text, and their encoding.
-//! Does not own: the limit of an answer (`facts`).
 
 use std::collections::BTreeMap;
 use tidemark_proto::v1::Cause;

@@ -1,8 +1,5 @@
 //! Increments: the changes of a node's partial, as bytes that a coordinator adds to its merged rows.
 //!
-//! Owns: the format, with its writer and its reader.
-//! Does not own: the choice of the rows (`kept`, `sent`).
-//!
 //! ```text
 //! increment = window, newest event, gain of each counter of the facts, entries
 //! entry     = GAIN number cells | ROW step texts cells | VISITORS number cell | READER hash order count numbers

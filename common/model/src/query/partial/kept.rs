@@ -1,7 +1,4 @@
 //! A partial that follows new events.
-//!
-//! Owns: adding events to its rows, moving the window of `active`, and the record of what that has changed.
-//! Does not own: finding the new events (`tidemark-node`), the rows that the receiver has (`sent`), the encoding (`increment`).
 
 use super::Partial;
 use super::increment::IncrementWriter;

@@ -1,8 +1,5 @@
 //! Packed pages: sets of hashes in the place of a row for each page, for queries that only count pages.
 //!
-//! Owns: the sets, their rows in a partial, and their encoding.
-//! Does not own: the lists of a cold table (`tidemark-history`), the counts of an answer (`stories::regroup`).
-//!
 //! A page may be in a set and have a row, too. So each source and each node can choose its form. Among a million pages, two have the same hash
 //! in one count of ten million.
 

@@ -1,8 +1,5 @@
 //! The latest event of each reader, from which a partial has the measure `reading`.
 //!
-//! Owns: the readers of a partial, their numbers by row, and their encoding.
-//! Does not own: the order of a reader's events (`scan::readers`).
-//!
 //! The pages of a reader are in different shards, so no node knows which is the latest. Each partial therefore lists its readers, also those whose
 //! latest event fails a filter: that event takes them off their earlier pages.
 //!

@@ -1,7 +1,4 @@
-//! The rows of a kept partial that its receiver has.
-//!
-//! Owns: their numbers, and the choice of the rows that a list which is cut must add.
-//! Does not own: the rows themselves (`kept`), their encoding (`increment`).
+//! The rows of a kept partial that its receiver has, and the rows that a truncated list must add.
 //!
 //! Of such a list, the receiver has the first rows of each ranking, and each row that has passed the last of those. So only changed rows are
 //! compared, each with one other. A row that was sent stays exact, even if it falls behind.

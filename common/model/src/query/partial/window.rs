@@ -1,8 +1,5 @@
 //! The active visitors of a kept partial, by interval.
 //!
-//! Owns: moving the window of `active` and `reading` without a scan.
-//! Does not own: the intervals (`active`), the latest event of a reader (`readers`).
-//!
 //! A sketch cannot lose a visitor. So the sketches of a new window are merged from those of its intervals.
 
 use super::Partial;

@@ -1,7 +1,4 @@
 //! Groups of rows by several columns.
-//!
-//! Owns: the number of each row's group, and the key of each group.
-//! Does not own: the meaning of the ids (`rows`).
 
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::NO_ROW;

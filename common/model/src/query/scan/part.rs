@@ -1,7 +1,4 @@
 //! Parts of an answer that a frame contributes to.
-//!
-//! Owns: the time steps and periods that a frame counts in, and the facts that it adds.
-//! Does not own: its rows (`rows`), the passes over a shard (`scan`).
 
 use super::result::{ScanContext, ScanResult};
 use crate::data::frames::cardinality::OTHER_ID;

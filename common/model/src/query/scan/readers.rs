@@ -1,7 +1,4 @@
 //! Reads the events of the last five minutes for `reading`.
-//!
-//! Owns: the order of a reader's events, and the events that take a reader out of a filtered answer.
-//! Does not own: keeping the latest event (`partial::readers`), the window (`active`).
 
 use crate::data::allowance::Stopped;
 use crate::data::frames::active::{INTERVAL_MS, first_interval};

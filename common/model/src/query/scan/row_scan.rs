@@ -1,7 +1,4 @@
 //! A scan that takes frames one after another, within an allowance.
-//!
-//! Owns: the partial so far, and the size of the steps between which the scan can stop.
-//! Does not own: the passes that use it (`scan`), the target rows (`rows`, `lists`).
 
 use super::lists::ListTargets;
 use super::part::{Part, Period, note_facts, parts_of};

@@ -1,8 +1,5 @@
 //! Top URLs over frames that are read one after another.
 //!
-//! Owns: the sum of each URL and time step so far, and the limit on their number.
-//! Does not own: the other measures of the top URLs ([`scan_winners`](super::scan_winners)).
-//!
 //! Each name is copied once, so that the tables can be dropped. The memory grows with the URLs, not with the rows. URLs are partitioned by hash, so that
 //! several threads can add at once, and each of them works on data that fits into its caches.
 //!

@@ -1,8 +1,5 @@
 //! Selects the URLs of a site that a scan reads.
 //!
-//! Owns: filters of URLs, and the URLs that a first pass has left.
-//! Does not own: the rows of these URLs (`frame`).
-//!
 //! A few wanted names are looked up among those of the site. Other filters test each distinct URL once.
 
 use crate::data::allowance::Allowance;

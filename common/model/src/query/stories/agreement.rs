@@ -1,8 +1,5 @@
 //! The value on which all stored views of a page agree, for all pages of a site at once.
 //!
-//! Owns: these values, and the pages that have none.
-//! Does not own: the choice among values that differ (`pages`), the URLs of such pages (`corrections`).
-//!
 //! The rule for facts chooses an agreed value whichever readers decide. Fewer days would prove nothing: the readers of a quiet page can be years apart.
 
 use super::regroup::PageRows;

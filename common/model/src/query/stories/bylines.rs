@@ -1,8 +1,5 @@
 //! Visitors by the authors, sections or tags of all pages, without the facts of each page.
 //!
-//! Owns: the days whose pages matter, and the queries for the corrected pages and for the others.
-//! Does not own: finding these pages (`corrections`), merging the rows of both (`regroup`).
-//!
 //! If all views of a page are in [agreement](super::agreement), their dimension can stand for the fact.
 
 use super::fields::FactField;

@@ -1,7 +1,6 @@
 //! Codes that senders write in either case: `de` and `DE` are one country.
 //!
-//! Owns: the usual spelling of each.
-//! Does not own: merging their rows (`regroup`), filters (`query::forms`). Events keep a code as it was sent.
+//! Events keep a code as it was sent.
 
 use super::{first_group, text};
 use crate::data::schema::MORE_PREFIX;

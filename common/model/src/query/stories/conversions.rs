@@ -1,7 +1,4 @@
 //! Numbers of a goal.
-//!
-//! Owns: the query for the goal's events, the rate, and the rows of the answer.
-//! Does not own: the syntax (`goal`), the visitors that the rate divides by (`reach`).
 
 use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;

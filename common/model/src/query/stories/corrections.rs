@@ -1,7 +1,4 @@
 //! Pages whose views disagree about a fact, as after a corrected byline.
-//!
-//! Owns: finding them among packed pages, and the query for their URLs.
-//! Does not own: their facts (`pages`), their rows (`regroup`, `bylines`).
 
 use super::agreement::Agreement;
 use super::counts::CountedPage;

@@ -1,8 +1,5 @@
 //! Measures that count pages, such as the stories of each author.
 //!
-//! Owns: their names, and the pages that each one counts.
-//! Does not own: the rows (`regroup`).
-//!
 //! The time of publication is that of the page's events in the range, unless they disagree (`corrections`).
 
 use super::regroup::{PageRows, value};

@@ -1,7 +1,4 @@
 //! Facts of pages as fields of a query: `url.title`, `visit_story.author`.
-//!
-//! Owns: their names, their checks, and conditions on them.
-//! Does not own: their values (`pages`).
 
 use super::counts::PageCount;
 use super::{URL, field_names, include, order_position, rename_measure};

@@ -1,8 +1,5 @@
 //! Goals in queries: the filter `goal`, and its measures.
 //!
-//! Owns: their names, their checks, and the choice among a site's goals.
-//! Does not own: the numbers (`conversions`, `reach`), storing goals (nodes).
-//!
 //! Short names give way to those of the schema. Names that begin with `goal.` are always free.
 
 use super::funnel::{self, is_funnel};

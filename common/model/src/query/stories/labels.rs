@@ -1,8 +1,5 @@
 //! Facts that stand beside their page: `url,url.title`.
 //!
-//! Owns: the query without them, and their columns.
-//! Does not own: facts without their page, and filters (`regroup`).
-//!
 //! Invariant: labels change neither the rows of an answer nor their order. So only the listed pages need facts.
 
 use super::fields::{FactField, KnownPages, WantedPages, join_items};

@@ -1,8 +1,5 @@
 //! Patterns of pages in goals, like `/orders/*` or `/thanks?order=*`.
 //!
-//! Owns: their filters, and the parameters that a pattern must do without.
-//! Does not own: the spellings of URLs (`query::urls`).
-//!
 //! Each sender chooses the parameters that URLs keep. So only the data can tell if a pattern may ask for one.
 
 use super::{URL, filter_by};

@@ -1,8 +1,5 @@
 //! Visitors who could have converted: the denominator of a goal's rate.
 //!
-//! Owns: the meaning of a conversion's fields for all visitors, the queries for these, and the number for each row.
-//! Does not own: the rate (`conversions`).
-//!
 //! The queries name as few fields as they can, because stored totals answer only for one.
 
 use super::bylines::Bylines;

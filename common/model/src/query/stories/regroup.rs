@@ -1,8 +1,5 @@
 //! Rows by the facts of pages, from rows by the pages themselves.
 //!
-//! Owns: the plain query by page, merging its rows, and counting its pages.
-//! Does not own: order, limit and derived measures (`answer`, `derived`).
-//!
 //! Rows merge before they become numbers. So a visitor of two stories counts once for their author.
 
 use super::codes::CodeField;

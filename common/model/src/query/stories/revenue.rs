@@ -1,8 +1,5 @@
 //! Revenue less refunds.
 //!
-//! Owns: the refunds that belong to a query or a goal, their queries, and the subtraction.
-//! Does not own: the kinds of refunds (`data::refund`).
-//!
 //! Nodes only add, and a refund has its amount in the same value as a sale. So refunds are a second sum, which only ranges with some need.
 
 use super::conversions::goal_filters;

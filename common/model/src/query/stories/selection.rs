@@ -1,8 +1,5 @@
 //! Lists of pages in the place of filters on their facts.
 //!
-//! Owns: the queries for the candidates, and the query with the list.
-//! Does not own: filters that stay (`regroup`).
-//!
 //! Without the list, nodes send every page with all its steps, groups and sketches, and the coordinator drops most of them.
 
 use super::fields::{FactCondition, FactField, KnownPages, WantedPages, plain_filters};

@@ -1,8 +1,5 @@
 //! Top lists of URLs whose events are spread over the nodes.
 //!
-//! Owns: their stages, and the proof that a shortlist has the first URLs.
-//! Does not own: asking for the stages (`tidemark-coordinator`), the choice of the lists that need them (`tidemark-node`).
-//!
 //! A node can drop a URL only if it has all its events, so each node would have to read each part. Instead, one node reads a part, and sends
 //! its largest sums. These bound the sum of every URL, and leave a few that can be among the first. Only those are read with all measures.
 

@@ -1,8 +1,5 @@
 //! Search for the URLs of a filter that are stored with their parameters.
 //!
-//! Owns: the queries of that search, and reading their answers.
-//! Does not own: asking the nodes (`tidemark-coordinator`), the meaning of the result (`urls`).
-//!
 //! Imports, clients and earlier settings store parameters that a node's setting would remove. So only the data can tell if `/list?page=2` is a
 //! page of its own or a link to `/list`. The two pages are in different shards, so a coordinator decides for all nodes.
 //!

@@ -1,7 +1,4 @@
 //! Conditions on a part of a URL.
-//!
-//! Owns: comparing a text with URLs, whichever characters either of them escapes.
-//! Does not own: hosts and parameters (`urls`).
 
 use crate::data::text::contains_any_case;
 use crate::data::web::canonical::spelling::{normal_escapes, without_html, without_layer};

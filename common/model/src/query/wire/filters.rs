@@ -1,7 +1,4 @@
 //! Filters on the wire.
-//!
-//! Owns: parsing and encoding their conditions.
-//! Does not own: the names of fields (`wire`), which values pass (`query`).
 
 use super::parse_any_field;
 use crate::data::excerpt::quoted;

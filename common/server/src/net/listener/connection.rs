@@ -1,7 +1,4 @@
 //! One connection: its handshake, its protocol, and its end.
-//!
-//! Owns: TLS and HTTP/1 or HTTP/2 on a connection, their timeouts, and closing the connection on request.
-//! Does not own: the choice of connections to close (`table`), the routes.
 
 use super::Limits;
 use super::body::HeldBody;

@@ -1,7 +1,4 @@
-//! I/O stream of an accepted connection.
-//!
-//! Owns: a timeout on the peer's first bytes, until its protocol is known; and noting when the peer stops taking data.
-//! Does not own: timeouts on everything after that (`connection`), closing stalled connections (`table`).
+//! I/O stream of an accepted connection, which times out the peer's first bytes and detects a peer that stops reading.
 
 use super::table::Activity;
 use std::io;

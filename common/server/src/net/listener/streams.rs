@@ -1,7 +1,6 @@
 //! Limit on connections with open streams.
 //!
-//! Owns: refusing calls that would stay open on further connections, so that there is always a permit for short requests.
-//! Does not own: the list of such calls (`routes`), the permits (`table`).
+//! Beyond the limit, a call that would stay open is refused, so that there is always a permit for short requests.
 
 use super::body::HeldBody;
 use super::table::{Activity, OpenStream, TooManyStreams};

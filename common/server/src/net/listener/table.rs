@@ -1,9 +1,5 @@
 //! Open connections of a port, and how long each has been idle.
 //!
-//! Owns: per connection the number of requests in flight, the time of its last one, and stalled writes; choosing the connections to close
-//! when permits are scarce.
-//! Does not own: closing them (`connection`), the limit on open connections (`listener`).
-//!
 //! A request costs a few atomic operations. The connections are scanned only while nearly all permits are taken.
 
 use crate::work::budget::{Budget, Owner, Reservation};

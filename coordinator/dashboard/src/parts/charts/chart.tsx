@@ -1,8 +1,7 @@
 // Line chart over time.
 //
-// Owns: the look of the lines. Completed steps are solid. The running step is dashed, at its current pace, and ends in
-// a hollow point.
-// Missing numbers are gaps. Notes are vertical lines. Does not own: the numbers.
+// Completed steps are solid. The running step is dashed, at its current pace, and ends in a hollow point. Missing
+// numbers are gaps. Notes are vertical lines.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import uPlot from "uplot";

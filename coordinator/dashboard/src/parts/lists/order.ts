@@ -1,6 +1,4 @@
 // Order of the rows of a list.
-//
-// Does not own: the headings (sort.tsx).
 
 import { useState } from "preact/hooks";
 import type { Direction } from "./sort";

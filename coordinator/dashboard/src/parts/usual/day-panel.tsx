@@ -1,6 +1,4 @@
 // Panel that says in a sentence and a chart if today has more views than the same weekdays before it.
-//
-// Owns: its queries, and the words.
 
 import { useMemo } from "preact/hooks";
 import { entries, number, seconds } from "../../answers/answer";

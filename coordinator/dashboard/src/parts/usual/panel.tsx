@@ -1,6 +1,4 @@
 // Card of a comparison with the usual: the verdict and its numbers in words, beside a chart.
-//
-// Does not own: the numbers, and the sentences about them (story-panel.tsx, day-panel.tsx).
 
 import type { ComponentChildren } from "preact";
 import { type Entry, number } from "../../answers/answer";

@@ -1,6 +1,4 @@
 // Panel that says in a sentence and a chart if a story has more views than others had at its age.
-//
-// Owns: its query, and the words.
 
 import { entries, number, text } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";

@@ -1,6 +1,4 @@
 // Authors view: authors or sections in one table that sorts by any column.
-//
-// Owns: the columns, and the choice of the order. Does not own: the numbers (queries.ts).
 
 import { useMemo, useState } from "preact/hooks";
 import type { Answers } from "../../live";

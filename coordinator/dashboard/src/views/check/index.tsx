@@ -1,7 +1,4 @@
 // Check view: tells an engineer if the site is counted right, and what to do if it is not.
-//
-// Owns: the choice of site and page, and the look of a report.
-// Does not own: the stream (report.ts), the judgement (the coordinator).
 
 import { useState } from "preact/hooks";
 import { Field } from "../../parts/field";

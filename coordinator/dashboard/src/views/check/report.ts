@@ -1,7 +1,4 @@
 // Reports of the check of a site, as the coordinator sends them. The stream reconnects by itself.
-//
-// Owns: the request, and the form of a report.
-// Does not own: the judgement (the coordinator).
 
 import { Code, ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";

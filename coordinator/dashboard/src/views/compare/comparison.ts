@@ -1,7 +1,4 @@
 // Comparison of an export with the site's numbers. The coordinator reads the file.
-//
-// Owns: the request, and the form of its result.
-// Does not own: reading exports and finding causes (the coordinator).
 
 import { authorization } from "../../live/token";
 

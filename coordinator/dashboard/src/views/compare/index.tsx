@@ -1,7 +1,4 @@
 // Compare view: the numbers of another product beside those of the site, for people who change from one to the other.
-//
-// Owns: the choice of the file, and the tables of the result.
-// Does not own: the comparison (comparison.ts).
 
 import { useState } from "preact/hooks";
 import { Field } from "../../parts/field";

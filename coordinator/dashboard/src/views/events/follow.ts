@@ -1,7 +1,4 @@
 // Stream of single events, which reconnects by itself.
-//
-// Owns: the shown events, and the state of the stream.
-// Does not own: their look (index.tsx).
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";

@@ -1,7 +1,4 @@
 // Events view: single events as they arrive, for developers who build a tracker.
-//
-// Owns: the filters of the view, and the details of an event.
-// Does not own: the stream (follow.ts).
 
 import { useMemo, useState } from "preact/hooks";
 import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";

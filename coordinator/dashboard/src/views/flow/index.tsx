@@ -1,7 +1,4 @@
 // Flow view: the stages of the data, the nodes and the shards.
-//
-// Owns: the selected stage and node, and the history of reports.
-// Does not own: the connection (live/keep-open.ts), the conditions and explanations (sent by the coordinator).
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Flow } from "../../gen/tidemark/v1/services_pb";

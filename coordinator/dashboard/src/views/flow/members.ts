@@ -1,7 +1,6 @@
 // Members and shards of the cluster, prepared for display.
 //
-// Owns: deriving them from a report, and remembering earlier members, so that missing ones stay visible.
-// Does not own: drawing them.
+// Earlier members are remembered, so that a missing member stays visible.
 
 import type { Flow, Member } from "../../gen/tidemark/v1/services_pb";
 import type { Condition } from "./condition";

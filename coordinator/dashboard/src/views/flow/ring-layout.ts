@@ -1,8 +1,5 @@
 // Layout of the ring of shards.
 //
-// Owns: the order of the shards on the ring, and the geometry of their arcs.
-// Does not own: colours and labels (ring.tsx).
-//
 // Invariant: a shard keeps its slot while owners change, so that the failure and recovery of a node are visible in
 // place.
 

@@ -1,6 +1,4 @@
 // Goals view: the conversions of a site, and the stories and sources that won them.
-//
-// Owns: the list of goals and its changes. Does not own: the numbers (report.tsx).
 
 import { useEffect, useState } from "preact/hooks";
 import { poll } from "../../live/poll";

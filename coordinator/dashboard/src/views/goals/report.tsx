@@ -1,6 +1,4 @@
 // Live numbers of one goal: its figures against the usual, its cards and its chart.
-//
-// Owns: the open queries, and the layout. Does not own: their content (goal.ts), the cards (cards.tsx).
 
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { entries, figure } from "../../answers/answer";

@@ -1,6 +1,4 @@
 // Card with the conversions of a goal by one dimension.
-//
-// Does not own: the numbers (rows.ts), the names of rows and the choice of the dimension (cards.tsx).
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useState } from "preact/hooks";

@@ -1,8 +1,5 @@
 // The dashboard's side of the overlay.
 //
-// Owns: opening it, and answering it with the rights of this window.
-// Does not own: drawing (edge/tracker/overlay.js), the report (report.ts).
-//
 // The overlay asks every few seconds. A live stream would not do, because it pauses while this tab is in the
 // background.
 

@@ -1,7 +1,5 @@
 // Queries about the links of a page.
 //
-// Owns: the queries, and the rows that follow from their answers.
-//
 // A click is a view whose previous page is this one.
 
 import type { Answer, Answers } from "../../live";

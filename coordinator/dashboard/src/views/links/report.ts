@@ -1,6 +1,4 @@
 // The report that an overlay draws: a label for each link, and the stories that the page lacks.
-//
-// Owns: matching links with counted pages, and all words. Does not own: asking and sending (overlay.ts).
 
 import { entries, figure } from "../../answers/answer";
 import { completenessOf, ifComplete } from "../../answers/completeness";

@@ -1,6 +1,4 @@
 // Now view: who is reading, what they read, and if it is a good day.
-//
-// Owns: the open queries, and the layout. Does not own: any other time range (traffic).
 
 import { AnswerFacts, Pending } from "../../parts/facts";
 import { Problems, type ViewProps } from "../../parts/problems";

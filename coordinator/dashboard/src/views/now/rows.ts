@@ -1,6 +1,4 @@
 // Pages in the order of their readers of this moment.
-//
-// Owns: their queries and rows. Does not own: the table (stories.tsx).
 
 import { type Entry, entries, groupRows, number, sum, text } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";

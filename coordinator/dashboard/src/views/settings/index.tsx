@@ -1,6 +1,4 @@
 // Settings view: sites, people, tokens, mails, corrections and imports.
-//
-// Owns: the choice of the section. Does not own: the requests (live/settings.ts).
 
 import { Refusal, type ViewProps } from "../../parts/problems";
 import { Tabs } from "../../parts/tabs";

@@ -1,7 +1,5 @@
 // Cards of dimensions in a view. A card whose first dimension has no values shows the next one that has some, or is
 // left out.
-//
-// Does not own: the assignment of dimensions to cards (queries/panels.ts), a card (parts/lists/breakdown.tsx).
 
 import { useMemo, useState } from "preact/hooks";
 import { figure, hasValues } from "../../answers/answer";

@@ -1,6 +1,4 @@
 // Traffic view: the pages, sources and readers of a site in any time range.
-//
-// Owns: the open queries, and the effects of clicks. Does not own: the look of numbers and charts (parts).
 
 import { AnswerFacts } from "../../parts/facts";
 import { Figures } from "../../parts/figures";

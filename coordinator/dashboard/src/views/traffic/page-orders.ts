@@ -1,7 +1,4 @@
 // Orders of the table of top pages: by the numbers of the range, by growth, or by the reading time.
-//
-// Owns: the choice of the pages, and their order.
-// Does not own: the numbers beside them (queries/index.ts, url-table.tsx).
 
 import { type Entry, entries, number } from "../../answers/answer";
 import type { Answers, Queries } from "../../live";

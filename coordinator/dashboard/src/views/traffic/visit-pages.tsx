@@ -1,6 +1,4 @@
 // Panel of the pages on which visits began or ended.
-//
-// Owns: both tables, and their queries. Does not own: the numbers of all visits (parts/figures.tsx).
 
 import type { Answer, Queries, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";

@@ -1,8 +1,5 @@
 //! Exports of single events, with typed columns.
 //!
-//! Owns: the parameters `limit=all` and `buckets`, and continuing a search page by page.
-//! Does not own: the search (`query::event_search`), the response (`typed`).
-//!
 //! Each search continues before the place of the last event, and an event keeps its place through commits and compactions. So an export has
 //! every event that was acknowledged before it began, and none twice.
 

@@ -1,8 +1,5 @@
 //! Identities that callers give to their posts.
 //!
-//! Owns: the parameters and the header for them.
-//! Does not own: deduplication (`crate::events::event_forwarder`).
-//!
 //! * `Idempotency-Key: <text>` identifies a post. Another post with the same key is a repetition, on any coordinator.
 //! * `?producer=<32 hex digits>&seq=<number>` is the identity by which nodes deduplicate batches.
 //!

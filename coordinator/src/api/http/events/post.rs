@@ -1,7 +1,4 @@
 //! `POST /v1/events`.
-//!
-//! Owns: the result for each element of the body, and for the post as a whole.
-//! Does not own: identities from callers (`identity`), parsing the body (`event_json`), sending events (`event_forwarder`).
 
 use super::identity::GivenIdentity;
 use crate::api::http::app_state::AppState;

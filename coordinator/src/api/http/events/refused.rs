@@ -1,7 +1,6 @@
 //! `GET /v1/events/refused` and `POST /v1/events/refused/resend`.
 //!
-//! Owns: the parameters. Both have the same, and the first one also `format` and `bom`.
-//! Does not own: searching and sending (`refused_events`).
+//! Both routes have the same parameters. The first one also has `format` and `bom`.
 
 use crate::admission::Reader;
 use crate::api::http::app_state::AppState;

@@ -1,9 +1,5 @@
 //! `GET /v1/events`: single events. `GET /v1/events/follow`: the same as server-sent events.
 //!
-//! Owns: the parameters, and the form of the stream.
-//! Does not own: the fields of events (`stored_event_json`), searches (`query::event_search`), following (`event_feed`),
-//! Arrow and Parquet (`export`).
-//!
 //! The parameters are `site`, `from`, `to`, `filter`, `visitor`, `limit`, `before`, `timezone`, `format` and `bom`. The stream has events named
 //! `events`, with the JSON of `GET /v1/events`, the oldest event first. It begins with the newest events that exist.
 

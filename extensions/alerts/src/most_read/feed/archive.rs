@@ -1,8 +1,5 @@
 //! Stories that a feed has, or has had in the last days.
 //!
-//! Owns: their retention, and telling a withdrawn story from one that newer stories have displaced.
-//! Does not own: requests (`fetch`), the time (an argument).
-//!
 //! A feed of ten posts loses a story long before its readers do.
 
 use super::document::{Document, Story};

@@ -1,7 +1,4 @@
 //! One file of a feed: RSS, Atom, a news sitemap, or an index of sitemaps.
-//!
-//! Owns: its elements, and the limits of parsing.
-//! Does not own: encodings and markup (`text`), following its addresses (`fetch`).
 
 use super::text::{self, Markup, unescaped};
 use crate::delivery::message::printable;

@@ -1,8 +1,5 @@
 //! Requests to the server of a feed.
 //!
-//! Owns: the addresses that a feed may lead to, and the limits of one refresh across all its files.
-//! Does not own: the content of a file (`document`), the time of a refresh (`feed`).
-//!
 //! Invariant: each request goes to the server of the feed that the token covers. No redirect is followed.
 
 use super::document::{Document, names_news};

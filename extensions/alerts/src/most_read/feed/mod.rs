@@ -1,8 +1,5 @@
 //! Stories that a site publishes in its feeds.
 //!
-//! Owns: the state of each feed, which all lists of its site share, the time of its next request, and its warnings.
-//! Does not own: requests (`fetch`), the retention of stories (`archive`), their order (`ranking`).
-//!
 //! Senders of events cannot write to a feed, and cannot choose an address to fetch: the token of a list covers its feeds.
 //!
 //! Nothing is stored. The older pages of a feed give a coordinator the stories from before its start.

@@ -1,7 +1,4 @@
 //! Stories of the feeds of a list.
-//!
-//! Owns: matching their links with counted URLs.
-//! Does not own: the choice of the stories (`archive`).
 
 use super::document::Story;
 use crate::reading::pages::Headlines;

@@ -1,7 +1,4 @@
 //! Text of a feed and of its headlines.
-//!
-//! Owns: gzip, the choice of the encoding, entities, and markup in headlines.
-//! Does not own: the elements of a feed (`document`).
 
 use encoding_rs::{Encoding, UTF_8, WINDOWS_1252};
 use flate2::read::MultiGzDecoder;

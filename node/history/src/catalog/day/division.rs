@@ -3,9 +3,6 @@
 //! Days are stored by UTC day. If local midnight of a site is inside of a UTC day, the site has separate rows before and after it. So the
 //! rows of a local day are whole rows of two UTC days, and each UTC day still has each of its events in exactly one row.
 //!
-//! Owns: the division by time zone, and its form in the records of history.
-//! Does not own: local midnights (`tidemark_model::data::calendar`), making rows (`jobs`), selecting them for a query (the node).
-//!
 //! Invariants:
 //! * A division covers each bucket of the UTC day once, whatever the time zones are.
 //! * The record of a day has the division of its rows, so a later change of settings does not affect their meaning.

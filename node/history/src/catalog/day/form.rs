@@ -6,9 +6,6 @@
 //!                                                                        ^
 //!                          Rows ─────────────────────────────────────────┘
 //! ```
-//!
-//! Owns: the forms, and their encoding as the lists of a record.
-//! Does not own: the steps between them (`jobs`), choosing the segments for a query (`tidemark-node`).
 
 use crate::catalog::part::SiteHash;
 use crate::format::table::is_table;

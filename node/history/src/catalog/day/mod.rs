@@ -1,8 +1,5 @@
 //! Committed state of one day.
 //!
-//! Owns: combining the day's replacement with the commits of its buckets.
-//! Does not own: the content of a replacement (`record`), other days, and reading the store.
-//!
 //! Invariants:
 //! * The state is a function of the set of records, in any order.
 //! * It contains no replaced commit.

@@ -1,8 +1,5 @@
 //! Record of a day: the part of a replacement that describes it, decoded.
 //!
-//! Owns: decoding and encoding the message, the replaced buckets, and their raw events.
-//! Does not own: the forms (`form`), later commits (`day`), validating the message (`replacement`).
-//!
 //! Invariant: a bucket keeps all of its raw events, or none. A part of them would give wrong numbers.
 
 use super::division::DayDivision;

@@ -1,7 +1,4 @@
 //! Requests that read a cold table together: each chunk is fetched and decoded once, and each condition is evaluated once.
-//!
-//! Owns: their byte ranges, and the order of their work: site by site, and slice by slice.
-//! Does not own: the chunks of one request (`chunks`), its rows (`scan`), fetching (the caller).
 
 use super::footer::{Chunk, ColdFooter, SectionIndex};
 use super::plan::ColdPlan;

@@ -1,7 +1,6 @@
 //! Sets of events, with a bit for each.
 //!
-//! Owns: making, combining and counting them without a branch for each event, which the processor could not predict.
-//! Does not own: the conditions that they stand for (`scan::filters`).
+//! The operations have no branch for each event, because the processor could not predict it.
 
 use std::ops::Range;
 

@@ -1,7 +1,4 @@
 //! Collects events into a slice.
-//!
-//! Owns: the order of events and the numbers of visitors.
-//! Does not own: choosing the events (`steps::cold_day`).
 
 use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
 use foldhash::fast::RandomState;

@@ -1,8 +1,5 @@
 //! The chunks that a plan reads.
 //!
-//! Owns: listing them before any is fetched.
-//! Does not own: the choice between totals and events (`plan`), byte ranges (`batch`).
-//!
 //! Invariant: a scan asks for no other chunk.
 
 use super::footer::{Chunk, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};

@@ -1,8 +1,5 @@
 //! Encoding of chunks: lists of numbers, lists of texts, and bytes.
 //!
-//! Owns: the bytes of a chunk.
-//! Does not own: its meaning and its length, which the index has (`footer`).
-//!
 //! Numbers are stored by byte: first the lowest byte of all of them, then the next one, as far as the largest number needs. Zstandard then finds
 //! the runs and the frequent values of each byte.
 

@@ -1,8 +1,5 @@
 //! A number for each event of a slice, in either layout.
 //!
-//! Owns: the operations that scans need of both.
-//! Does not own: the layouts (`numbers`, `packed`), the meaning of the numbers (`section`).
-//!
 //! An operation returns `None` if it meets malformed bytes. Positions ascend.
 
 mod pack;

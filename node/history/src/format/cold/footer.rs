@@ -1,8 +1,5 @@
 //! Footer of a cold table, and the index of each section.
 //!
-//! Owns: their messages, validating them, and the places of chunks.
-//! Does not own: the content of chunks (`write`, `section`).
-//!
 //! The footer has the index of a large section. A small section ends with its index, and is read as a whole. So the footer stays small beside a
 //! thousand sites, and any site takes one more request.
 

@@ -1,7 +1,4 @@
 //! Entry points for `tests/fuzz/`: cold tables without the checksums that protect them.
-//!
-//! Owns: sealing arbitrary bytes, reading all slices and summaries of a table, and tables that seed the fuzzer.
-//! Does not own: the format (`footer`, `section`, `write`).
 
 use super::footer::{FooterMessage, MAGIC};
 use super::totals::Totals;

@@ -1,8 +1,5 @@
 //! Cold tables: the events of days and months without ids, properties and exact times, and the totals of large sites. This module does no I/O.
 //!
-//! Owns: the file format, the choice between events and totals, and the form of visitors.
-//! Does not own: making the tables of a day (`steps::cold_day`), merging them into months (`months`), fetching and caching (`reader`).
-//!
 //! ```text
 //! file:     a section for each site, then the footer
 //! section:  facts, totals of the site, sums of its buckets | for the URL and each dimension: texts, summary, keys, totals | stories

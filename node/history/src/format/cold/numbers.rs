@@ -1,7 +1,4 @@
 //! Decompressed numbers of a chunk, still in planes: the lowest byte of all numbers, then the next one.
-//!
-//! Owns: filtering them as bytes, and joining the bytes of only those numbers that a scan reads.
-//! Does not own: decompression (`codec`), the meaning of the numbers (`section`).
 
 use super::bitmap::Bitmap;
 use bytes::Bytes;

@@ -1,8 +1,5 @@
 //! Planner: chooses for each slice the smallest table that has the answer.
 //!
-//! Owns: that choice.
-//! Does not own: the chunks that follow from it (`chunks`), reading (`scan`).
-//!
 //! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
 //! have no percentiles, and sketches of visitors only for large slices and few values.
 //! They know neither kinds nor measures outside the table's schema. Events have every answer.

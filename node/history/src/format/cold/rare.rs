@@ -1,8 +1,5 @@
 //! Copies of the events of rare kinds: they spare a question about conversions the columns of all views.
 //!
-//! Owns: choosing the rare kinds of a slice, the columns of the copies, and checking these against the events.
-//! Does not own: the questions that use them (`plan`).
-//!
 //! Each column has a plain number for each event: the position of its key or bucket, its value, and its visitor's number or entry in the list.
 //! The copies follow from the events, so a reader may ignore them.
 

@@ -1,7 +1,4 @@
 //! Request for rows of a cold table.
-//!
-//! Owns: the request of a query, and the division of its time into spans.
-//! Does not own: choosing between events and totals (`plan`).
 
 use super::slice::after_buckets;
 use crate::day::DayStart;

@@ -1,7 +1,4 @@
 //! Adds up the events and totals of a cold table, into a frame for each span.
-//!
-//! Owns: reading the source that the planner chose for each slice, and the facts of that read.
-//! Does not own: the choice (`plan`), the order of the work (`batch`), single events (`events`), totals (`totals`), the rows of a site (`rows`).
 
 pub(super) mod event_rows;
 mod events;

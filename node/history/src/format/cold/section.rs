@@ -1,7 +1,4 @@
 //! Reads the section of a site.
-//!
-//! Owns: verifying, decoding and validating the columns of its slices.
-//! Does not own: choosing the columns (`plan`), adding them up (`scan`).
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,4 @@
 //! Turns the slices of a cold table into single events, for other programs.
-//!
-//! Owns: the time and the visitor that such an event has.
-//! Does not own: choosing the bytes (`plan`), the files of other programs ([`Publisher`](crate::jobs::publish::Publisher)).
 
 use super::footer::IndexedSlice;
 use super::plan::ColdPlan;

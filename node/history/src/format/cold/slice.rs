@@ -1,7 +1,4 @@
 //! Slices in memory: the events of a site in one local day.
-//!
-//! Owns: their content, and making their visitors anonymous.
-//! Does not own: sorting events into a slice (`builder`), adding them up (`totals`), the file (`write`, `section`).
 
 mod fingerprint;
 

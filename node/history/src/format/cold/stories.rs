@@ -1,8 +1,5 @@
 //! The stories of a summary: each page once for each author, section and time of publication that its events have, with these views.
 //!
-//! Owns: counting them, their columns, and checking these against the events.
-//! Does not own: the questions that use them (`plan`), their rows (`scan::stories`).
-//!
 //! They spare a count of an author's stories the pages of each day, and the texts of their times.
 
 use super::footer::{Chunk, Entries};

@@ -1,8 +1,5 @@
 //! Summary of a section with many pages: it spares a question the texts of all pages, and the totals of each day.
 //!
-//! Owns: computing its chunks, and checking them against the slices.
-//! Does not own: the questions that use it (`plan`), finding pages with it (`scan::texts`).
-//!
 //! It has the hash of each page, the names of the largest and the salted pages, and the sums of the totals of all slices. All of that follows
 //! from the other chunks, so a reader may ignore it.
 

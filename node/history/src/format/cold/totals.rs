@@ -1,7 +1,4 @@
 //! Totals of a slice: of the whole site, by URL, and by each single dimension.
-//!
-//! Owns: computing them from the events.
-//! Does not own: the questions that they answer (`plan`).
 
 pub(super) mod buckets;
 pub(super) mod visitors;

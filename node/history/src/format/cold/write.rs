@@ -1,7 +1,4 @@
 //! Writes cold tables.
-//!
-//! Owns: the entries that a slice adds to each chunk, blocks, and the texts of a section.
-//! Does not own: the meaning and order of chunks (`footer`), their encoding (`codec`).
 
 use super::codec::Encoder;
 use super::column::pack;

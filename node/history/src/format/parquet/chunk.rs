@@ -1,7 +1,4 @@
 //! Column chunk: one column of a row group.
-//!
-//! Owns: iterating over its pages, and decompressing only those with wanted rows.
-//! Does not own: pages (`page`), values (`column`), checksums (`fetched_ranges`).
 
 use super::page::{Page, Unpacker};
 use super::thrift::{PageKind, take_header};

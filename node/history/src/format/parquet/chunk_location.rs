@@ -1,7 +1,4 @@
 //! Position of a column chunk or bloom filter in a segment.
-//!
-//! Owns: the byte range, the checksum, and checking the range against the file.
-//! Does not own: the footer as a whole (`footer`), fetched bytes (`fetched_ranges`).
 
 use crate::format::FormatError;
 use parquet::basic::Compression;

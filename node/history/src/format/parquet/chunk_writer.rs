@@ -1,8 +1,5 @@
 //! Encodes a column of a row group.
 //!
-//! Owns: pages, encodings, compression and statistics.
-//! Does not own: the values (`encode`), the file (`write`).
-//!
 //! The column writer of the `parquet` crate hashes each value to find it in a dictionary. Rows have positions in dictionaries already, so
 //! this writer takes a fraction of the time (`benches/segments.rs`).
 

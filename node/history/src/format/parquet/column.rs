@@ -1,7 +1,4 @@
 //! Reads the values of a column.
-//!
-//! Owns: decoding integers, texts and sketches from pages.
-//! Does not own: pages (`page`), rows (`read`).
 
 use super::chunk::{Chunk, PageSink};
 use super::page::{NULL, Page, PageValues, each_binary};

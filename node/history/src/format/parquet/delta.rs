@@ -1,7 +1,4 @@
 //! Delta encoding of Parquet (`DELTA_BINARY_PACKED`).
-//!
-//! Owns: converting integers to bit-packed differences and back.
-//! Does not own: the meaning of the integers (`page`).
 
 use super::hybrid::pack;
 

@@ -1,8 +1,5 @@
 //! Checks a footer before the `parquet` crate decodes it.
 //!
-//! Owns: the fields that the crate reads, and the required type of each.
-//! Does not own: iterating over bytes (`thrift`), decoding the footer (the crate).
-//!
 //! The crate ignores the type that a known field declares. It allocates as many columns as a group of columns declares, and
 //! iterates over as many flags as a list declares. Checksums reveal accidental damage first. This check bounds the work and
 //! memory for a forged footer by its size.

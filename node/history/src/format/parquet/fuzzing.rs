@@ -1,7 +1,4 @@
 //! Entry points for `tests/fuzz/`: column chunks without the checksums that protect them in a segment.
-//!
-//! Owns: reading a column of each kind from arbitrary bytes, and the decompressed pages of a segment.
-//! Does not own: decoding (`column`), pages (`page`).
 
 use super::chunk::Chunk;
 use super::column::{read_binaries, read_integers, read_texts};

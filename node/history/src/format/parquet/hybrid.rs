@@ -1,7 +1,4 @@
 //! Hybrid encoding of Parquet: run-length encoding mixed with bit packing.
-//!
-//! Owns: encoding and decoding it.
-//! Does not own: the meaning of the integers (`page`).
 
 /// Appends `len` integers of `width` bits. Returns `None` if the input contains fewer.
 pub(super) fn read(mut input: &[u8], width: u32, len: usize, out: &mut Vec<u32>) -> Option<()> {

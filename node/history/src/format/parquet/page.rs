@@ -1,7 +1,4 @@
 //! Pages of a column chunk.
-//!
-//! Owns: decompressing a page, its NULLs, and the positions of its values.
-//! Does not own: the meaning of the values (`column`), choosing the pages (`chunk`).
 
 use super::thrift::{Encoding, PageHeader};
 use super::{delta, hybrid};

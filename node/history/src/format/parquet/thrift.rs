@@ -1,8 +1,5 @@
 //! Reader of Thrift's compact encoding, for page headers and for checking input of the `parquet` crate.
 //!
-//! Owns: the few relevant fields of a page header, and skipping structs of any kind.
-//! Does not own: pages (`page`), decoding footers and filters (the `parquet` crate).
-//!
 //! The `parquet` crate trusts page headers: a wrong one makes it panic or reserve gigabytes. If a footer declares two
 //! thousand million flags, the crate iterates over all of them.
 

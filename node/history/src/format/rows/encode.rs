@@ -1,7 +1,4 @@
 //! Values of the columns of rows.
-//!
-//! Owns: the order of rows and facts, and their values in each column.
-//! Does not own: pages and compression (`chunk_writer`).
 
 use super::layout::{ColumnKind, DerivedNumber, FactColumn};
 use super::reasons::format_reasons;

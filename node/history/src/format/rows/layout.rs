@@ -1,8 +1,5 @@
 //! Columns of a row segment.
 //!
-//! Owns: the columns of a schema, their names and their Parquet types.
-//! Does not own: the values (`column`, `facts`).
-//!
 //! | column | type | |
 //! | --- | --- | --- |
 //! | `time` | timestamp, ms, UTC | start of the bucket, or of the day |

@@ -1,8 +1,5 @@
 //! Divides rows into row groups.
 //!
-//! Owns: the boundaries.
-//! Does not own: the order of rows (`tidemark_model::data::rows`), their values in the file (`encode`).
-//!
 //! Invariant: the slices of a set of rows contain every row and every fact once, in their order.
 
 use std::ops::Range;

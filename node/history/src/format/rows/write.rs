@@ -1,7 +1,4 @@
 //! Writes row segments.
-//!
-//! Owns: the file as a whole: row groups, checksums, index, footer.
-//! Does not own: the values of the columns (`encode`), their names and types (`layout`).
 
 use super::encode::{RowGroupEncoder, check};
 use super::layout::{ColumnKind, Layout};

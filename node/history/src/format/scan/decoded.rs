@@ -1,7 +1,4 @@
 //! Decoded columns of one row group of a table, which several reads share.
-//!
-//! Owns: keeping each column for the next read of the same rows.
-//! Does not own: decoding (`table`), the order of the reads (`read`).
 
 use super::plan::RowSpan;
 use super::read::TextRows;

@@ -1,7 +1,4 @@
 //! Footer of a table or of rows.
-//!
-//! Owns: the schema, sites, shards, columns and checksums of a segment, and their locations.
-//! Does not own: choosing the parts that a query needs (`plan`).
 
 use super::index::{self, IndexHead};
 use crate::day::DAY_SECONDS;

@@ -1,7 +1,4 @@
 //! Index of a segment: metadata that a Parquet footer does not have.
-//!
-//! Owns: its text form in the key-value metadata of the footer, and its internal consistency.
-//! Does not own: its consistency with the rest of the footer (`footer`).
 
 use crate::format::FormatError;
 use base64::Engine as _;

@@ -1,7 +1,4 @@
 //! Plan for reading a part of a segment.
-//!
-//! Owns: the selection, the row groups and sites that may match it, and the byte ranges to fetch.
-//! Does not own: fetching (the caller), reading rows (`read`).
 
 use super::footer::{Content, Footer, ParsedFooter, RowGroupInfo};
 use super::table::planned_columns;

@@ -1,8 +1,4 @@
 //! Reads rows from the fetched ranges of a segment.
-//!
-//! Owns: filtering rows, and assembling columns: into `SegmentRows` for jobs that write rows again, and into frames for
-//! queries.
-//! Does not own: choosing the ranges (`plan`), columns (`column`), facts (`facts`).
 
 use super::decoded::DecodedColumns;
 use super::facts::{self, GroupFacts};

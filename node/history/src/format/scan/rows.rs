@@ -1,7 +1,4 @@
 //! Reads the parts of stored rows that a query needs.
-//!
-//! Owns: filtering rows by time and URL, and decoding their measures.
-//! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
 
 use super::plan::{GroupPlan, measure_kind, row_count, row_ranges};
 use super::read::{GroupMeasures, GroupRows, TextRows, narrow, retain};

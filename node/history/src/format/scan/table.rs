@@ -1,7 +1,4 @@
 //! Reads parts of a table for queries and for rows of days.
-//!
-//! Owns: the columns that a selection needs, reading its events as rows, and the totals of sites.
-//! Does not own: choosing row groups and sites (`plan`), adding rows up (`read`).
 
 use super::decoded::{DecodedColumns, decode_once};
 use super::plan::{GroupPlan, ReadPlan, RowSpan, row_count, row_ranges};

@@ -1,8 +1,5 @@
 //! Reads the facts of a table.
 //!
-//! Owns: the stored facts, and counting the late and rejected events of divided flushes again.
-//! Does not own: rows and totals (`table`), the choice to divide flushes (the coordinator).
-//!
 //! A table has facts by flush, and memory has them by shard. After shards have moved, both can answer for shards of one flush, which is then *divided*.
 
 use super::plan::{GroupPlan, ReadPlan, Selection};

@@ -1,7 +1,4 @@
 //! Verified columns of a segment, from its fetched ranges.
-//!
-//! Owns: finding and verifying the bytes of a column, and the times of rows.
-//! Does not own: choosing the columns (`plan`), rows (`read`), facts (`facts`).
 
 use super::plan::{ReadPlan, RowSpan, row_count, row_ranges};
 use crate::format::parquet::chunk::Chunk;

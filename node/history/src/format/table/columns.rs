@@ -1,8 +1,5 @@
 //! Columns of a table.
 //!
-//! Owns: their names and types, and their values for a list of events.
-//! Does not own: the conversion of blocks to columns in memory (`tidemark_model::data::event_table`), the order of events (`write`).
-//!
 //! | column | type | |
 //! | --- | --- | --- |
 //! | `time` | timestamp, ms, UTC | |

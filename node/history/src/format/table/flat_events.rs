@@ -1,7 +1,4 @@
 //! Events as the rows of a file have them, each with the identity of its block.
-//!
-//! Owns: reading all columns of some rows.
-//! Does not own: the columns (`columns`), the order of a table's blocks (`table`).
 
 use super::columns::{TableColumn, TableColumns};
 use crate::format::FormatError;

@@ -1,7 +1,4 @@
 //! Index of a table, and the parts of the file that it points to.
-//!
-//! Owns: their messages, and validating them.
-//! Does not own: the index of row groups, which row segments have as well (`format::scan::index`).
 
 use super::FlushId;
 use super::columns::{TableColumn, TableColumns};

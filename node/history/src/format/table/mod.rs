@@ -1,8 +1,5 @@
 //! Tables: the events of a bucket or a day as a Parquet file, sorted by site and page.
 //!
-//! Owns: the content of a table in memory, its checksums, and making events anonymous.
-//! Does not own: the [`columns`], the file (`write`, `read`), its index (`index`), reading parts for queries (`format::scan`).
-//!
 //! The facts of each site, the totals of large sites, and rejected events follow the last row group, where other programs do not see them.
 
 pub mod columns;

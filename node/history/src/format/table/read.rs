@@ -1,7 +1,4 @@
 //! Reads whole tables, for jobs that need every field of the events.
-//!
-//! Owns: restoring the blocks from rows that are sorted by page.
-//! Does not own: the columns (`columns`), reading some rows for a query (`format::scan`).
 
 use super::columns::{decode_rejected, read_columns};
 use super::flat_events::FlatEvents;

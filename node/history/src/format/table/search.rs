@@ -1,8 +1,5 @@
 //! Searches tables for single events.
 //!
-//! Owns: reading only the columns and rows that a search needs.
-//! Does not own: the meaning of a search (`tidemark_model::query::event_search`), the format (`columns`), telling formats apart (`reader::raw`).
-//!
 //! A search reads the most selective column first, and of the next columns only the rows that are left. All columns are read only for the
 //! events that are returned.
 

@@ -1,7 +1,4 @@
 //! Writes tables.
-//!
-//! Owns: the order of the events, row groups, facts and totals.
-//! Does not own: the values of the columns (`columns`), their encoding (`chunk_writer`), the messages of the index (`index`).
 
 use super::columns::{EventIds, TableColumn, encode_rejected, parquet_schema, table_columns_of, values_of};
 use super::index::{

@@ -1,7 +1,4 @@
 //! Divides the inputs of a job into ranges of shards that fit into memory.
-//!
-//! Owns: the number of rows in memory at once.
-//! Does not own: loading a range (`inputs`).
 
 use super::inputs::{InputGroup, InputLoader, LoadedInputs};
 use crate::jobs::JobError;

@@ -1,8 +1,4 @@
 //! Inputs of a day's new segments.
-//!
-//! Owns: the copied rows of existing segments, rows that are recounted from raw events or cold tables, and loading them for a range of
-//! shards.
-//! Does not own: the new segments (`row_files`), choosing the existing segments (the callers).
 
 use super::segment_store::SegmentStore;
 use crate::catalog::{DayDivision, DayHistory};

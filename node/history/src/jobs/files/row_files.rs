@@ -1,8 +1,5 @@
 //! Writes rows, a batch of shards at a time: for `tidemark segments`, and for frozen days.
 //!
-//! Owns: the names of these segments, and storing them.
-//! Does not own: the batches (`batches`), adding up (`sums`), the format (`format::rows`).
-//!
 //! Invariant: the rows are a function of the inputs. The number of rows in memory only determines the division into
 //! segments.
 

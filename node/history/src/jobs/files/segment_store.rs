@@ -1,7 +1,4 @@
 //! Access to segments for batch jobs.
-//!
-//! Owns: reading rows, blocks and footers without a cache, retries, and classifying read errors.
-//! Does not own: answering queries (`reader`), choosing segments (`catalog`).
 
 use crate::catalog::CatalogSettings;
 use crate::format::SegmentError;

@@ -1,7 +1,4 @@
 //! Rows of a day's segments.
-//!
-//! Owns: merging frames into five-minute rows, and into rows of the day.
-//! Does not own: the order of rows (`tidemark_model::data::rows`), dividing rows into row groups (`format::rows`).
 
 use super::inputs::{FactsByKey, LoadedInputs};
 use crate::catalog::DayDivision;

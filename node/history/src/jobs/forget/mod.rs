@@ -1,9 +1,5 @@
 //! Forget: removes one visitor from the stored events.
 //!
-//! Owns: finding the segments with the visitor's events, and replacing them.
-//! Does not own: segments of old stores (`legacy`), cold tables (`cold`), replacing commits (`steps::replace`), deleting the old objects
-//! (`garbage`), the memory and journals of nodes.
-//!
 //! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
 //! visitor are found by their times, which are the times of the views that made them.
 //!

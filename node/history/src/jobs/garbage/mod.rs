@@ -1,8 +1,5 @@
 //! Garbage collection: deletes unreferenced objects.
 //!
-//! Owns: choosing the objects to delete, and deleting them.
-//! Does not own: removing references (`retention`, `compact`).
-//!
 //! Invariants:
 //! * An object that history references, or may reference later, stays. Three rules ensure this. The list of objects is
 //!   older than the history. Objects stay for longer than any flush or compaction takes. After their replacement they stay

@@ -1,8 +1,5 @@
 //! Rebuild: recounts the past of a site from raw events with the current schema.
 //!
-//! Owns: the buckets to recount, and the replacement.
-//! Does not own: writing tables under another schema (`tables`), their cold tables (`steps`), days of rows (`legacy`).
-//!
 //! A rebuilt day is a compacted day whose tables have the new schema. But a table has one schema, and a flush must stay in one table, where destinations
 //! and searches find it. So if only one of its sites is rebuilt, the table stays as the raw events, and queries read two *excerpts* in its place: that
 //! site under the new schema, and the rest under the old one. Excerpts expire with the raw events. A day of many sites gets none (`parts`).

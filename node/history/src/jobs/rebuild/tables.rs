@@ -1,7 +1,4 @@
 //! Writes the tables of a day again, under the schema of a rebuild.
-//!
-//! Owns: the choice between keeping a table, dividing it by flush, and making excerpts.
-//! Does not own: copying events (`format::table`), merging the results and making their cold tables (`steps`).
 
 use super::RebuildRequest;
 use crate::catalog::part::{flush_id, has_buckets};

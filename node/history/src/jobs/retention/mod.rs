@@ -1,8 +1,5 @@
 //! Retention: limits the age of rows and raw events.
 //!
-//! Owns: the ages, the days that exceed them, and replacing such days by less.
-//! Does not own: deleting unreferenced objects (`garbage`), the combined effect of commits and replacements (`catalog`).
-//!
 //! Invariants:
 //! * A plan is a function of the history, the time and the ages.
 //! * A day with cold tables loses its other tables with its raw events, and keeps steps of five minutes as long as anything.

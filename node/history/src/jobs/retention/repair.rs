@@ -1,7 +1,4 @@
 //! Last repair of a day: its cold tables are about to become the only copy of its events.
-//!
-//! Owns: the faults of cold tables that call for a repair before raw events expire.
-//! Does not own: the repair (`compact`).
 
 use super::plan;
 use crate::jobs::merge::repair;

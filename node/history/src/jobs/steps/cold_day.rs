@@ -1,8 +1,5 @@
 //! Makes the cold tables of a day from its raw events.
 //!
-//! Owns: dividing the events by site and local day, the number of them in memory, and checking them against the receipts.
-//! Does not own: choosing the inputs (`tables`, `merge`), the slices (`cold`).
-//!
 //! Invariant: a site has as many events in the cold tables as its receipts have counted.
 
 use crate::day::DayStart;

@@ -1,7 +1,4 @@
 //! Inputs of a day's next record.
-//!
-//! Owns: the check for damage, the day's coverage, and opening the segments that its answers come from.
-//! Does not own: the record (`catalog`), making segments (`tables`, `cold_day`).
 
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayHistory, DayRecord, History, HistoryFault};

@@ -1,8 +1,5 @@
 //! Replaces segments while other writers do the same: optimistic concurrency control.
 //!
-//! Owns: checking that the inputs are still current, and the number of the replacement.
-//! Does not own: the new segments, the effect of a replacement (`catalog`).
-//!
 //! Invariants:
 //! * A replacement takes effect only if its inputs are current at that moment. Another replacement of one of its days
 //!   either takes the same number, or was seen by the check.

@@ -1,8 +1,5 @@
 //! Compares one bucket with its raw events.
 //!
-//! Owns: comparing blocks, rows, facts and visitors of a bucket.
-//! Does not own: reading both sides (`blocks`), comparing rows (`compare`).
-//!
 //! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
 //! of them have. Other ones were counted for an unknown part of the events.
 

@@ -1,7 +1,4 @@
 //! Compares rows with rows, and facts with facts.
-//!
-//! Owns: matching rows by their keys, and comparing values by their bytes.
-//! Does not own: the origin of both sides (`bucket`, `days`).
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use std::cmp::Ordering;

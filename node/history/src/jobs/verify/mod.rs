@@ -1,8 +1,5 @@
 //! Verify: compares what queries read with the events that were acknowledged.
 //!
-//! Owns: choosing the parts of history to compare.
-//! Does not own: comparing (`blocks`, `parts`, `days`, `compare`), the report (`report`), repairs (`compact`, `rebuild`).
-//!
 //! Verify compares:
 //! * for each unreplaced commit, and for each bucket of a compacted day: the blocks with the coverage, and the rows, facts
 //!   and visitors with a recount of the blocks. The recount uses the same code as live counting; a second algorithm counts

@@ -1,6 +1,4 @@
 //! Report of a verification.
-//!
-//! Owns: the counts of compared data, the differences, and the limit on listed differences.
 
 use crate::day::DayStart;
 use std::collections::BTreeSet;

@@ -1,8 +1,6 @@
 //! Independent second count of distinct visitors.
 //!
-//! Owns: counting visitors of blocks with the crate `hyperloglogplus`, which shares no code with Tidemark's sketches, and
-//! the tolerance between both counts.
-//! Does not own: the first count (`tidemark_model::data::measure::unique`).
+//! The count uses the crate `hyperloglogplus`, which shares no code with Tidemark's sketches.
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use bytes::Bytes;

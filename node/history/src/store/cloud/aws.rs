@@ -1,7 +1,4 @@
 //! Client for S3.
-//!
-//! Owns: the order of credential sources, and the conditions for using the role of an instance.
-//! Does not own: validating values (`settings`), profiles (`profile`), requests (`object_store`).
 
 use super::checksum::ChecksumOnDemand;
 use super::client::{CloudError, client, retry};

@@ -1,7 +1,4 @@
 //! Settings and errors that the clients of all clouds share.
-//!
-//! Owns: timeouts and retries within one call.
-//! Does not own: retries of whole calls (the callers), the time limit of a call (`Store`).
 
 use super::settings::BadSetting;
 use crate::store::transport::READ_TIMEOUT;

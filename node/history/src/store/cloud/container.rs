@@ -1,8 +1,5 @@
 //! Credentials from an agent beside a container: EKS Pod Identity, and others with the same protocol.
 //!
-//! Owns: requests to the agent, and caching the credentials for a minute.
-//! Does not own: deciding whether there is an agent (`aws`).
-//!
 //! `object_store` can request them, too, but panics if the file with the token ends in a newline.
 
 use async_trait::async_trait;

@@ -1,7 +1,4 @@
 //! Client for Google Cloud Storage.
-//!
-//! Owns: checking that credentials are set.
-//! Does not own: validating values (`settings`), requests (`object_store`).
 
 use super::client::{CloudError, client, retry};
 use super::machine::Cloud;

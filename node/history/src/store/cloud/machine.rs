@@ -1,7 +1,6 @@
 //! Detects the cloud that this machine belongs to.
 //!
-//! Owns: the hardware descriptions of each cloud. Detection sends no requests.
-//! Does not own: the consequences (`aws`, `azure`, `google`).
+//! Detection reads the description of the hardware, and sends no requests.
 
 use std::path::Path;
 

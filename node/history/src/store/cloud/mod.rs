@@ -1,8 +1,5 @@
 //! Clients for cloud stores: S3, Google Cloud Storage and Azure Blob Storage.
 //!
-//! Owns: choosing the client, and the prefix of paths.
-//! Does not own: the text form of a location (`location`), the time limit of a call (`Store`).
-//!
 //! All three stores support create-if-absent, which history depends on; `probe` tests it.
 
 mod aws;

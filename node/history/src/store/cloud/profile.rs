@@ -1,7 +1,4 @@
 //! Profiles of AWS: `~/.aws/credentials` and `~/.aws/config`.
-//!
-//! Owns: reading the two files, and the supported kinds of credentials.
-//! Does not own: deciding whether to use a profile (`aws`).
 
 use super::settings::{BadSetting, CloudSettings, is_plain, scheme};
 use std::collections::BTreeMap;

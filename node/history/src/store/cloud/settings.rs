@@ -1,7 +1,4 @@
 //! Settings of cloud stores, from the environment.
-//!
-//! Owns: validating values: it trims newlines, and rejects values that a request cannot carry.
-//! Does not own: the meaning of the settings (`aws`, `azure`, `google`).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

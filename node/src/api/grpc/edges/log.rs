@@ -1,7 +1,4 @@
 //! The latest hashes that edges have published.
-//!
-//! Owns: their order and their limits.
-//! Does not own: their meaning (edges).
 
 use std::collections::{BTreeSet, VecDeque};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};

@@ -1,7 +1,6 @@
 //! Identities of the blocks that arrive on one stream.
 //!
-//! Owns: their scope, which is that of the token's sites, and the other scopes that a repeated block may have had.
-//! Does not own: looking for these (`identities`), checking that the token permits a block (`blocks`).
+//! The scope of a block is that of the token's sites.
 //!
 //! The sites of a block cannot be its scope: an edge has others in each block, so its numbers would be scattered over many producers.
 

@@ -1,7 +1,4 @@
 //! Accepts the blocks of producers.
-//!
-//! Owns: the checks of a block at the node that receives it, and completing its acknowledgement.
-//! Does not own: the streams (`super`), identities (`block_scope`), replicating blocks (`router`).
 
 use super::Inner;
 use super::block_scope::{BlockScope, ScopesBySites};

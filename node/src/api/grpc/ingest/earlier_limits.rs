@@ -1,8 +1,5 @@
 //! Blocks whose first attempt may have met a lower limit on the age of events.
 //!
-//! Owns: finding the limit under which the cluster has counted such a block.
-//! Does not own: the limits (`crate::ingest::acceptance`), asking the owners (`repetitions`).
-//!
 //! A repeated block is a duplicate as a whole. So its acknowledgement must reject the same events as the first one.
 
 use super::Inner;

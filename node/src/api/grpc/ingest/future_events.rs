@@ -1,8 +1,5 @@
 //! Record of the events of a batch that were rejected as `from_future`.
 //!
-//! Owns: writing and finding the record, and rejecting the same events in a repetition.
-//! Does not own: the other rules that a first attempt may have met (`repetitions`).
-//!
 //! A batch that is sealed on receipt has a later seal time in each attempt, so its events become acceptable. They cannot count then, because
 //! their blocks are duplicates. The record is a block without events. Its producer derives from the batch, and its number says how many of the
 //! latest events were rejected. So journals and commits answer for it like for any block, and no file is read.

@@ -1,8 +1,5 @@
 //! Finds the identity under which the cluster has stored an earlier attempt of a block.
 //!
-//! Owns: asking commits and owners for the other identities of a block.
-//! Does not own: the identities that a block may have (`rows`, `block_scope`).
-//!
 //! Invariant: a block gets an identity outside its own scope only if the cluster has that identity already. So a sender never takes one that
 //! another sender will need.
 

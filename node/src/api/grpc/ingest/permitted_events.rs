@@ -1,7 +1,4 @@
 //! Events of a batch that the sender may send.
-//!
-//! Owns: removing the others, and the positions of refused events in the original batch.
-//! Does not own: the permissions (`tidemark_server::access`), the other reasons for refusals (`tidemark_model::data::split`).
 
 use super::site_parts::sites_in;
 use bytes::Bytes;

@@ -1,8 +1,5 @@
 //! Batches that may repeat an attempt under other rules: of earlier settings, or of another node.
 //!
-//! Owns: the splits that such an attempt may have had, finding the blocks that the cluster has of them, and repetitions that are too old.
-//! Does not own: choosing among the splits (`tidemark_model::data::split`), the rules (`crate::ingest::acceptance`).
-//!
 //! Rules decide which events of a batch count, and in which shards. So a repetition is recognised only if it is split like the first attempt.
 //! Owners are asked only if the splits differ.
 

@@ -1,7 +1,6 @@
 //! Makes the blocks of a batch of rows, with the identities under which they are stored.
 //!
-//! Owns: the scope of a batch, which is that of its sites, and the order of the steps by which a repetition follows its first attempt.
-//! Does not own: these steps (`site_parts`, `future_events`, `repetitions`, `identities`).
+//! The scope of a batch is that of its sites.
 //!
 //! The scope depends only on the events. So it is the same with any token, and through any coordinator.
 

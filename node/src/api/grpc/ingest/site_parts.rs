@@ -1,8 +1,5 @@
 //! Batches of several sites whose first attempt had a token for more or fewer of them.
 //!
-//! Owns: the sites of a batch, and dividing it into the parts that earlier attempts have counted, and the rest.
-//! Does not own: the blocks of a part (`rows`), permissions (`permitted_events`).
-//!
 //! The permitted sites are the scope of a batch, so a repetition with other permissions has other identities.
 
 use super::Inner;

@@ -1,8 +1,7 @@
 //! The columns of a block, borrowed from its bytes.
 //!
-//! Owns: decoding `Columns` with the same result as a protobuf decoder. That one allocates a name and counts a reference for each column, which
-//! takes longer than counting the events of a small block.
-//! Does not own: the contents of the columns (`super`).
+//! The result equals that of a protobuf decoder. Such a decoder allocates a name and counts a reference for each column, which takes longer than counting the
+//! events of a small block.
 
 use crate::data::wire::{both_ends, key, skip, take_bytes, take_varint};
 use prost::Message as _;

@@ -1,8 +1,5 @@
 //! Small blocks that wait, so that they are counted in one pass.
 //!
-//! Owns: their bytes and identities.
-//! Does not own: checking blocks (`head`), decoding them (`joined`), deciding if one counts (`shard::group`).
-//!
 //! A group leaves the CPU caches between two blocks, and each buffer that a block is added to would cost a cache miss. So there is only one.
 
 use super::{BlockId, ProducerId};

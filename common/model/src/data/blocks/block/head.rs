@@ -1,8 +1,5 @@
 //! Checks a small block without decoding its dimensions and values, which are most of its columns.
 //!
-//! Owns: the conditions under which a block may be joined with others.
-//! Does not own: the reason why any other block is malformed (`super`).
-//!
 //! Invariant: a block that passes is valid for [`DecodedBlock::read`].
 
 use super::columns_ref::NamedColumn;

@@ -1,7 +1,4 @@
 //! Decodes many small blocks as one, so that shards and flushes pay once for each column, text and page.
-//!
-//! Owns: appending the events of a block, and finding its texts and pages among those of earlier blocks.
-//! Does not own: checking blocks (`head`).
 
 use super::columns_ref::NamedColumn;
 use super::group::BlockLabel;

@@ -1,8 +1,5 @@
 //! Compact sets of sequence numbers.
 //!
-//! Owns: storage and set operations.
-//! Does not own: the producers of the numbers (`coverage`).
-//!
 //! Numbers are stored in chunks of 64. Consecutive full chunks are stored as one run of any length, other chunks as a bitmap. A producer that gives
 //! consecutive numbers to a shard's blocks therefore costs 16 or 32 bytes in total. A producer whose batches reach the shard only sometimes costs 16
 //! bytes per 64 batches.

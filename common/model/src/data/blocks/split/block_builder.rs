@@ -1,7 +1,4 @@
 //! Encodes the events of a shard as the columns of a block.
-//!
-//! Owns: the columns, and the ids of texts and pages in the block.
-//! Does not own: the selection of the events (`split`).
 
 use super::names::ColumnNames;
 use super::reader::{BatchReader, CanonicalPage};

@@ -1,8 +1,5 @@
 //! Divides what exceeds the limits of a block, for producers that number their blocks themselves.
 //!
-//! Owns: groups of events whose names fit into a block together, and the parts of a block that is too large.
-//! Does not own: the sequence numbers of the resulting blocks (`tidemark-client`).
-//!
 //! A producer's batch has events of many senders. So each event must count with the names that it would keep if it were alone.
 
 use super::reader::URL_DIMENSIONS;

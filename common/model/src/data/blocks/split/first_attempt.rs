@@ -1,8 +1,5 @@
 //! Batches that a node receives, which may repeat an earlier attempt.
 //!
-//! Owns: splitting such a batch under any rules, and recognizing the split that the cluster has counted as a whole.
-//! Does not own: finding the known blocks (nodes), attempts that were counted in part (`other_rules`).
-//!
 //! Between two attempts settings may change, and events grow older. A repetition must still have the blocks and the reply of the first attempt.
 
 use super::{BatchError, BatchHeader, KnownBlockSizes, SplitBatch, SplitRules, split_events};

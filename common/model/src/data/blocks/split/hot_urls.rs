@@ -1,7 +1,4 @@
 //! Distributes the events of hot URLs over salted pages.
-//!
-//! Owns: the choice of the salt for each event of a batch.
-//! Does not own: the threshold for hot URLs, and the names of salted pages (`hot_keys`).
 
 use super::reader::{BatchReader, CanonicalPage, ReceivedPage};
 use crate::data::blocks::hot_keys::{HotKeySplitting, SALTS, can_be_salted, salted_page};

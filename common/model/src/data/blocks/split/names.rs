@@ -1,7 +1,6 @@
 //! Names of dimensions and values in a batch.
 //!
-//! Owns: an id for each name. A batch has few names, and nearly all events have them in the same order.
-//! Does not own: the handling of names without an id (`reader`).
+//! A batch has few names, and nearly all events have them in the same order.
 
 use crate::data::blocks::block::{MAX_BLOCK_COLUMNS, MAX_NAME_BYTES};
 use crate::data::events::event_ref::as_text;

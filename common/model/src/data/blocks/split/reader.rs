@@ -1,7 +1,4 @@
 //! Validates the events of a batch, and interns their texts.
-//!
-//! Owns: the valid events of a batch, its distinct pages, and the reasons for rejected events and ignored names.
-//! Does not own: the blocks that are made of them (`split`, `block_builder`).
 
 use super::names::{ColumnName, ColumnNames};
 use crate::data::blocks::derived_id::DerivedId;

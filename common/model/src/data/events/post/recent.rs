@@ -1,8 +1,5 @@
 //! Memory of recent posts, by which coordinators and edges recognise a retry.
 //!
-//! Owns: the hash that identifies a post, and a bounded map from such hashes to what the receiver has to remember.
-//! Does not own: which posts are remembered (coordinators, edges), the time (an argument).
-//!
 //! Equal posts have an entry each, oldest first. So each entry matches one retry, and posts that are equal on purpose all count.
 
 use crate::cluster::quota::fair_tables::FairTable;

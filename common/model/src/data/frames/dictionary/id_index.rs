@@ -1,8 +1,5 @@
 //! Hash index of interned keys: it maps hashes to ids.
 //!
-//! Owns: 32-bit slots with ids.
-//! Does not own: keys and their hashes, which callers store by id.
-//!
 //! Counting spends most of its time waiting for memory, and this table is built for that. A slot holds an id and as many bits of the hash as fit, so
 //! a lookup rarely compares a wrong key. The slots take less memory than those of a general hash table. And the address of a lookup is known in
 //! advance ([`touch`](IdIndex::touch), [`candidate`](IdIndex::candidate)), so that the cache misses of many lookups overlap.

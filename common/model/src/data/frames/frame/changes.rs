@@ -1,8 +1,5 @@
 //! Events that a bucket counted since an earlier read.
 //!
-//! Owns: the position of a reader, and the events before and after it.
-//! Does not own: the answers that readers keep (`tidemark-node`).
-//!
 //! Events of a site keep their order, so the number of its events is a position. A reader that keeps its answer and its position only has to read the
 //! events after it.
 

@@ -1,8 +1,5 @@
 //! Closed tables: the events of one bucket in several shards, which no longer change.
 //!
-//! Owns: the shards of a table with their facts, and selecting the events of some shards.
-//! Does not own: sorting the events (`merge`), choosing the buckets (`tidemark-node`).
-//!
 //! A query reads one table in place of one per shard, and each name once. In a merged table, each site is a range of rows, and so is each URL.
 
 use super::merge::merge_rows;

@@ -1,8 +1,5 @@
 //! Rows of one frame, as columns.
 //!
-//! Owns: the URL and dimensions of each row, its measures or event, and the rows of each site.
-//! Does not own: the names that ids stand for (`frame`, `pages`, `dictionary`).
-//!
 //! A row is a position in all columns. In memory each event is a row, in the order of arrival. Rows from a segment are events that were added up.
 
 use super::events::EventColumns;

@@ -1,8 +1,5 @@
 //! Appends the events of a block to a bucket.
 //!
-//! Owns: the ids of sites, URLs, kinds and dimension values, and the facts of sites.
-//! Does not own: the selection of the events (`shard`), the columns (`columns`).
-//!
 //! Between two blocks of a shard come those of all other shards. Few of its tables are then left in the CPU caches, and counting would mostly wait
 //! for memory. So all lookups of a step are prefetched first ([`prefetch`](crate::data::frames::dictionary::prefetch)).
 

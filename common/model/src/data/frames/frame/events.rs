@@ -1,8 +1,5 @@
 //! Events of one frame, as columns.
 //!
-//! Owns: the columns that measures read, and feeding measures from them.
-//! Does not own: sites, URLs and dimensions of the events (`columns`).
-//!
 //! Nearly all events of five minutes differ in their URL or a dimension. Rows that add them up would save nothing, and finding a row costs more than
 //! storing an event. So events stay as they are, and queries add them up.
 

@@ -1,8 +1,5 @@
 //! Merges the events of several frames, sorted by site and page.
 //!
-//! Owns: the place of each event in the new table, and moving the columns there.
-//! Does not own: facts and shards (`closed`), the columns (`columns`).
-//!
 //! Only pages are sorted. The place of each event is computed once, and each column is then moved in one loop.
 
 use super::more::MoreRecords;

@@ -1,8 +1,5 @@
 //! Dimensions and values that events have and the schema lacks.
 //!
-//! Owns: a record for each event that has any.
-//! Does not own: the number of each event's record (`events`), the same data in stored tables (`event_table`).
-//!
 //! A column for each name would need a limit on names, which one site could use up for all others. Records grow only with what is sent.
 
 use crate::data::blocks::block::DecodedBlock;

@@ -1,8 +1,5 @@
 //! New events of many shards, copied into one small frame for each bucket.
 //!
-//! Owns: the copy, with only the dimensions and values that its readers need.
-//! Does not own: positions (`changes`), the choice of shards and buckets (`tidemark-node`).
-//!
 //! A scan of a frame costs about as much as that of a hundred events, and a shard gains only a few events of a site in a second.
 
 use super::{Cells, EventColumns, Frame, FrameOrigin, FramePosition, SiteRows};

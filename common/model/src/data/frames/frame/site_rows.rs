@@ -1,7 +1,4 @@
 //! Rows of one site in a frame.
-//!
-//! Owns: reading the columns of these rows, and adding them to measures.
-//! Does not own: the columns (`columns`), the meaning of a query (`scan`).
 
 use super::totals::{DimensionSet, Totals};
 use super::{Cells, EventNames, Frame, FrameOrigin, Site, SiteFacts};

@@ -1,8 +1,6 @@
 //! Sketch of the distribution of a value.
 //!
-//! Owns: a mergeable multiset of 32-bit values with percentiles. They are exact up to [`SAMPLES_MAX`] values, and within [`RELATIVE_ERROR`] beyond,
-//! from an HDR histogram.
-//! Does not own: units, which the name of the value indicates.
+//! Percentiles are exact up to `SAMPLES_MAX` values. Beyond that they come from an HDR histogram, and are within `RELATIVE_ERROR`.
 //!
 //! Invariants:
 //! * The result is a function of the multiset of recorded values. Order and the way of merging do not matter.

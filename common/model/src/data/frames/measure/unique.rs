@@ -1,7 +1,6 @@
 //! Sketch of distinct visitors.
 //!
-//! Owns: a mergeable set of 64-bit hashes that counts its elements, exactly up to [`EXACT_MAX`] and with HyperLogLog beyond.
-//! Does not own: hashing visitors.
+//! The sketch is a mergeable set of 64-bit hashes. It counts exactly up to `EXACT_MAX` hashes, and with HyperLogLog beyond.
 //!
 //! Invariants:
 //! * The value is a function of the set of inserted hashes. Order, repetition and the way of merging do not matter. Anonymous visitors are the

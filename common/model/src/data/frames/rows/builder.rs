@@ -1,8 +1,5 @@
 //! Builds frames from rows in columns.
 //!
-//! Owns: the frame of each row, the filter on rows, and merging rows with equal keys.
-//! Does not own: the source of the columns (`rows`, segments), the structure of a frame (`frame`).
-//!
 //! Columns can be added in pieces, such as the row groups of a segment. Only one piece is needed at a time.
 
 use super::MeasuredEvents;

@@ -1,7 +1,4 @@
 //! Stored events as the input of measures.
-//!
-//! Owns: the columns that measures read, outside of a bucket.
-//! Does not own: adding events to a measure (`frame::events`), their URLs and dimensions (`builder`).
 
 use crate::data::frames::active::INTERVAL_MS;
 use crate::data::frames::column::{Column, RowSet};

@@ -1,8 +1,5 @@
 //! Recently counted blocks of a shard, for deduplication.
 //!
-//! Owns: the detection of repeated blocks, and the eviction of blocks whose copies are no longer accepted.
-//! Does not own: sets of blocks (`coverage`), the age limit of copies (`event::TimeRules`), the coverage of commits.
-//!
 //! Blocks are stored in two generations. At the end of a period the older generation is dropped, so each block is known for at least one period and
 //! at most two. A block takes no memory except for its sequence number.
 //!

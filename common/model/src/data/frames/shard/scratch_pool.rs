@@ -1,7 +1,4 @@
 //! Reusable buffers for decoding and counting blocks.
-//!
-//! Owns: lending the buffers, and the number of idle ones.
-//! Does not own: their use (`super`).
 
 use crate::data::blocks::block::{BlockHead, DecodedBlock, JoinedBlocks};
 use crate::data::frames::frame::CountScratch;

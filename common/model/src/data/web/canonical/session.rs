@@ -1,6 +1,6 @@
 //! Session ids in URLs, which servers add for browsers without cookies.
 //!
-//! Owns: the names and forms of session ids. Each session would make another page of every page.
+//! If a URL kept its session id, each session would turn every page into a new one.
 
 use std::borrow::Cow;
 

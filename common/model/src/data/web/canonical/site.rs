@@ -1,8 +1,5 @@
 //! Names of sites.
 //!
-//! Owns: the one name of a site, and the spellings under which its events can be stored.
-//! Does not own: URLs (`canonical`), the list of sites.
-//!
 //! The *name* of a site has no `www.`, and its international letters are in Unicode. Events count under the name. Stored blocks and tables
 //! can have any *spelling*, and keep it, because their shards follow from it. So whatever selects stored events by site compares names.
 

@@ -1,8 +1,5 @@
 //! One spelling for the path and the parameters of a URL.
 //!
-//! Owns: escapes, layers of encoding, and HTML escapes.
-//! Does not own: session ids (`session`), hosts, and the choice of parameters (`canonical`).
-//!
 //! Invariants:
 //! * The result is its own result, so a canonical URL is canonical.
 //! * An escape that can change the meaning of a URL stays: `%2F` is no slash, and `%25` no escape.

@@ -1,7 +1,4 @@
 //! Recognizes bots by their user agents.
-//!
-//! Owns: the search in the table `data/bots.tsv`, and the rules for bots that are not in it.
-//! Does not own: the recognition of browsers and devices (`agent`).
 
 use super::tables::{constant_pattern, lines};
 use aho_corasick::{AhoCorasick, Input, MatchKind};

@@ -1,6 +1,6 @@
 //! Channel groups: the ways in which visitors reach a site.
 //!
-//! Owns: the rules of Google Analytics 4's default channel groups, and names for them. Sources are in `source`, parameters of links in `link`.
+//! The rules are those of the default channel groups of Google Analytics 4.
 
 use super::link::LinkTags;
 use super::referrer::{Referrer, host_of};

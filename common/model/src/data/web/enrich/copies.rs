@@ -1,7 +1,4 @@
 //! Copies that translators, caches and archives make of a page, under an address of their own.
-//!
-//! Owns: the table of these services, and the original of an address.
-//! Does not own: the origins that may send events (`tidemark-edge`).
 
 use url::{Position, Url};
 

@@ -1,6 +1,6 @@
 //! Analytics parameters of links: campaigns, click ids, and tags of email software.
 //!
-//! Owns: the table of their names. These parameters are never part of a page's URL.
+//! These parameters are never part of a page's URL.
 
 use crate::data::web::canonical::spelling::{parameters, without_html};
 use std::borrow::Cow;

@@ -1,6 +1,4 @@
 //! Decides if a person saw a page. Trackers, pixels and access logs share this rule.
-//!
-//! Does not own: requests for anything but a page, which only logs have (`request`).
 
 use super::UserAgent;
 

@@ -1,7 +1,4 @@
 //! Meaning of a referrer, which senders write in several ways.
-//!
-//! Owns: the distinction between pages, names of sources, and texts that mean "no referrer".
-//! Does not own: the table of sources (`source`), the channel (`channel`).
 
 use super::copies;
 use super::tables::constant_pattern;

@@ -1,6 +1,4 @@
 //! Classifies requests of a web server: pages that a person looked at, and all other requests.
-//!
-//! Owns: the rules, as tables of extensions, paths and words. Does not own: the recognition of bots (`bots`), the rule for pages (`page_load`).
 
 use super::{PAGE, PageLoad, UserAgent};
 use crate::data::events::event::OTHER_REQUEST;

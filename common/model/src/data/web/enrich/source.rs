@@ -1,7 +1,4 @@
 //! Sources of visits, by the host of the referrer.
-//!
-//! Owns: the table of sources, which users can extend, and rules for hosts that are not in the table.
-//! Does not own: the host of a referrer (`referrer`), the channel (`channel`).
 
 use super::tables::{is_comment, lines};
 use crate::data::web::host::without_top_level_domain;

@@ -1,6 +1,4 @@
 //! Reads the tables and patterns of this module.
-//!
-//! Owns: the syntax of the tables in `data/`. Does not own: their contents.
 
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 use regex::bytes::Regex;

@@ -1,7 +1,5 @@
 //! Times of publication, as content systems write them.
 //!
-//! Owns: finding the date, the time and the zone in a text. Does not own: the calendar and the standard forms (`jiff`).
-//!
 //! A date with two readings, like `03/04/2024`, has none.
 
 use crate::data::calendar::Timezone;

@@ -1,6 +1,4 @@
 //! Lists of authors and tags in a text.
-//!
-//! Does not own: telling a full name from a job or an agency (`list`).
 
 use super::text::{is_name, is_readable, shortened};
 use crate::data::events::event::MAX_DIMENSION_BYTES;

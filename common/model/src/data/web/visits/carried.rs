@@ -1,8 +1,5 @@
 //! Visits that devices carry from post to post.
 //!
-//! Owns: the state that a device gets from one edge and hands to the next, and placing events in it.
-//! Does not own: the visit after a page (`visit`), the state as a text (edges).
-//!
 //! A post has the state of an earlier reply and all pages since, so its events need no memory of the edge. Memory adds only further dimensions of
 //! marks, and the way to a host that cannot read the device's state.
 //!

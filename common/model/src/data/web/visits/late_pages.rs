@@ -1,8 +1,5 @@
 //! Events that may have overtaken pages of their visit.
 //!
-//! Owns: the signs of a missing page, and crediting an event again.
-//! Does not own: waiting for the page (edges).
-//!
 //! Invariant: no visit changes here. Events and pages count by their own posts.
 
 use super::packed_reader::PackedReader;

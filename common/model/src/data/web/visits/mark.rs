@@ -1,7 +1,4 @@
 //! Marks: the events that tell that a view was not the last one of its visit.
-//!
-//! Owns: their kinds and dimensions.
-//! Does not own: the choice of the view (`reader`, `carried`).
 
 use super::pack::{Packer, Unpacker};
 use super::{

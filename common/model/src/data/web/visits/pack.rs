@@ -1,7 +1,6 @@
 //! Short binary form of visits, for memory, devices and restarts.
 //!
-//! Owns: numbers and texts. A repeated text takes one byte, because first page, last page and story are often the same.
-//! Does not own: the order of fields (each type), versions (edges).
+//! A repeated text takes one byte, because the first page, the last page and the story are often the same.
 
 use crate::data::wire::{put_varint, take_varint};
 use bytes::Bytes;

@@ -1,7 +1,4 @@
-//! A reader between two events.
-//!
-//! Owns: the stops as one buffer, and their limit.
-//! Does not own: placing events (`reader`).
+//! Packed form of a reader between two events: a limited number of stops in one buffer.
 //!
 //! The latest stop comes first. An event that is not late unpacks only that one, and copies the others.
 

@@ -1,7 +1,4 @@
 //! A page as a step of a visit.
-//!
-//! Owns: the definitions of a story, and of a link that is a source or a campaign.
-//! Does not own: the effect of a page on its visit (`visit`), names of sources (`enrich`).
 
 use super::details::{self, DIRECT, LinkDetails};
 use super::pack::{Packer, Unpacker};

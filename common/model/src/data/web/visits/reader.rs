@@ -1,8 +1,5 @@
 //! The latest pages of one reader, in memory.
 //!
-//! Owns: their order and pauses, and placing an event by its time.
-//! Does not own: the visit after a page (`visit`), their form in memory (`packed_reader`), finding and forgetting readers (`visits`).
-//!
 //! Invariant: the visit at each stop follows from the stops before it, in whatever order their pages have arrived.
 
 use super::mark::{KeptView, mark_at};

@@ -1,8 +1,5 @@
 //! The definition of a visit.
 //!
-//! Owns: the visit after each page, and the dimensions that events get from it.
-//! Does not own: pauses and the order of pages, which follow from times (`reader`) or come from the device (`carried`).
-//!
 //! Invariant: an event gets [`VISIT_ENTRY`] only if its story is known, so an entry without a story means that none was read.
 
 use super::pack::{Packer, Unpacker};

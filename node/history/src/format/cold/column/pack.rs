@@ -1,7 +1,4 @@
 //! Writes packed columns.
-//!
-//! Owns: choosing the form of each stripe.
-//! Does not own: the layouts of a stripe (`stripe`) and of a column (`packed`).
 
 use super::stripe::{GROUP, MAX_CODE_BITS, MAX_FREQUENT, RUNS, STRIPE, Words, mark, run_starts, set_bits};
 use crate::format::cold::bitmap::{WORD, pack_word};

@@ -1,8 +1,5 @@
 //! A packed column: scans read it as it is stored, and only the stripes that have selected events.
 //!
-//! Owns: the list of its stripes.
-//! Does not own: their content (`stripe`), writing (`pack`).
-//!
 //! ```text
 //! column:  0 | for each stripe, as varints: its size, its sum, and its count of the number 1 | stripes | 8 bytes of padding
 //! ```

@@ -1,8 +1,5 @@
 //! A stripe: 4,096 numbers of a packed column, or its last ones. Each can be read without the others.
 //!
-//! Owns: its layout, and reading it.
-//! Does not own: choosing its form (`pack`), the list of stripes (`packed`).
-//!
 //! ```text
 //! stripe:  form | count of frequent numbers | these, as varints | bitmaps | list
 //! bitmap:  a word with a bit for each of its 64 words that is not 0 | these words

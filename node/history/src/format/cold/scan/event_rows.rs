@@ -1,8 +1,5 @@
 //! The rows of selected events.
 //!
-//! Owns: adding the events to the measures of their rows.
-//! Does not own: finding the rows (`events`), reading columns (`selection`).
-//!
 //! Values are stored plus one, and 0 stands for no value or no visitor.
 
 use tidemark_model::data::allowance::MemoryMeter;

@@ -1,7 +1,4 @@
 //! Results of filters, which the requests of a batch share.
-//!
-//! Owns: the events of the current slice that pass a condition, and keeping the texts of the section that pass a filter.
-//! Does not own: testing the texts (`texts`).
 
 use super::SiteScan;
 use super::selection::SelectedEvents;

@@ -1,7 +1,4 @@
 //! Rows of one site while its slices are scanned.
-//!
-//! Owns: finding the row of a span and a key, and the measures of the rows.
-//! Does not own: merging rows with equal keys, which the builder of frames does.
 
 mod packing;
 

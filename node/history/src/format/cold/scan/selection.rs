@@ -1,7 +1,4 @@
 //! Selected events of a slice.
-//!
-//! Owns: reading and validating the columns of only these events.
-//! Does not own: selecting them (`filters`), adding them up (`events`), whole columns (`section`).
 
 use super::filters::Passing;
 use crate::format::SegmentError;

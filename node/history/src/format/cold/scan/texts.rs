@@ -1,8 +1,5 @@
 //! Texts of a field, as far as a scan needs them.
 //!
-//! Owns: finding pages through the summary of a section, and the texts that a request includes.
-//! Does not own: the choice between all texts and the summary (`plan`).
-//!
 //! A listed page is found by its hash of 64 bits. Among a million pages, one lookup in 10^13 finds another page.
 
 use super::SiteScan;

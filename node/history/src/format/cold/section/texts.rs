@@ -1,8 +1,5 @@
 //! The texts of a field, in parts that are decoded when a question needs them.
 //!
-//! Owns: the layout of these parts, and finding a text.
-//! Does not own: the bytes of a part (`codec`), the texts that a request needs (`scan::texts`).
-//!
 //! ```text
 //! chunk:  0 | count of texts | the first text of each part | parts
 //! ```

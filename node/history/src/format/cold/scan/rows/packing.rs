@@ -1,8 +1,5 @@
 //! Packs the rows of pages that a query only counts.
 //!
-//! Owns: the list of each group's pages, and the one row that keeps their measures.
-//! Does not own: the sets that lists become (`tidemark_model::query::partial`).
-//!
 //! The hashes come from the summary, so the texts of pages are neither read nor copied.
 
 use super::SiteRows;
