@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::SyncPolicy;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_server::backoff::Backoff;
 use tidemark_server::net::link::{Connect, Dialer};
 

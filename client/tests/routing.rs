@@ -11,7 +11,7 @@ use support::{Cluster, NOW, NodeBehavior, SHARDS, WAIT_TIMEOUT, event, events, e
 use tidemark_client::{
     BatchConfig, Batcher, ClientError, DeliveryError, Producer, ProducerConfig, SendError, Totals,
 };
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::{Reason, RefusalReason};
 use tokio::time::Instant;

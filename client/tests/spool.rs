@@ -12,7 +12,7 @@ use tidemark_client::{
     Backoff, ClientError, DeliveryError, Producer, ProducerConfig, SendError, SpoolConfig, SpoolError,
     SyncPolicy, Totals,
 };
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_proto::v1::RefusalReason;
 use tokio::time::Instant;
 

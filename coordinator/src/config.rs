@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_server::regions::RegionConfig;
 use tidemark_server::settings::{Flag, Flatten};
 

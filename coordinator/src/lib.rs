@@ -73,7 +73,7 @@ use prometheus_client::registry::Registry;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_refused::CopyTask;
 use tidemark_server::access::Access;

@@ -11,7 +11,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 use tidemark_client::SyncPolicy;
-use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::MAX_BATCH_BYTES;
 use tidemark_server::settings::{Flag, values};
 

@@ -11,10 +11,10 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::Arc;
-use tidemark_model::data::canonical::{self, KeepParams};
-use tidemark_model::data::enrich::ClientHints;
-use tidemark_model::data::event::{MAX_DIMENSION_BYTES, TimeRules};
+use tidemark_model::data::events::event::{MAX_DIMENSION_BYTES, TimeRules};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::{self, KeepParams};
+use tidemark_model::data::web::enrich::ClientHints;
 use tidemark_proto::v1;
 
 /// Time at which all posts arrive.

@@ -57,7 +57,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::ClientError;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
 use tidemark_server::net::link::Connect;

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use tidemark_model::data::canonical::{self, PlainAddress};
-use tidemark_model::data::enrich::copies;
+use tidemark_model::data::web::canonical::{self, PlainAddress};
+use tidemark_model::data::web::enrich::copies;
 use url::Url;
 
 /// Origin that browsers send for a sandboxed frame. Any page can make such a frame.

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_client::{ClientError, QueryClient};
 use tidemark_coordinator::{events_to_csv, readable_url, stored_event_to_json};
-use tidemark_model::data::list;
+use tidemark_model::data::events::list;
 use tidemark_model::query::event_search::MAX_EVENTS;
 use tidemark_proto::v1;
 

@@ -1,7 +1,7 @@
 //! Random numbers of the operating system.
 
 use anyhow::Context as _;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 
 /// Returns random bytes.
 ///

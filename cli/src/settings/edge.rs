@@ -10,7 +10,7 @@ use clap::builder::StringValueParser;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use tidemark_edge::{EdgeConfig, ForwardingTargets, Sites, VisitorMode};
-use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_server::settings::{Flag, Flatten};
 
 const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8200);

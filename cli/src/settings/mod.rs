@@ -29,9 +29,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_model::cluster::rates::RateMultipliers;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::{SiteCalendars, Timezone, WeekStart};
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, Schema, SchemaLists};
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_server::settings::{Flag, Flatten};
 use values::MeasureList;
 

@@ -2,7 +2,7 @@
 
 use crate::failure::UsageError;
 use std::path::PathBuf;
-use tidemark_model::data::enrich::Sources;
+use tidemark_model::data::web::enrich::Sources;
 use tidemark_server::settings::Flag;
 
 tidemark_server::settings! {

@@ -7,11 +7,11 @@ use tidemark_history::format::cold::OldEvents;
 use tidemark_history::store::StoreLocation;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::{Timezone, TimezoneError, WeekStart, WeekStartError};
-use tidemark_model::data::canonical::{self, KeepParams};
 use tidemark_model::data::schema::Measure;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{EventTime, parse_offset};
+use tidemark_model::data::web::canonical::{self, KeepParams};
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use tidemark_server::settings::values::{duration, host_port, listen, timeout};

@@ -7,10 +7,10 @@ use crate::placement::routes::Routes;
 use std::borrow::Cow;
 use std::sync::Arc;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::canonical;
-use tidemark_model::data::order::order_hash;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::blocks::order::order_hash;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 
 /// Routes by region, in the configured order. There is at least one.

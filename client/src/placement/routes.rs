@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::MemberState;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 

@@ -6,7 +6,7 @@ use crate::producer::ticket::Ticket;
 use crate::producer::totals::Totals;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::block::MAX_BLOCK_EVENTS;
+use tidemark_model::data::blocks::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tokio::time::Instant;

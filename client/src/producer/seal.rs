@@ -6,9 +6,11 @@ use crate::error::SendError;
 use crate::placement::region_routes::RegionRoutes;
 use crate::producer::ticket::BatchOutcome;
 use std::collections::BTreeMap;
-use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
-use tidemark_model::data::order::mark_order;
-use tidemark_model::data::split::{BatchError, SplitBatch, SplitRules, divide_block, group_by_names, split};
+use tidemark_model::data::blocks::block::{MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::blocks::order::mark_order;
+use tidemark_model::data::blocks::split::{
+    BatchError, SplitBatch, SplitRules, divide_block, group_by_names, split,
+};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::IgnoredWhy;
 use tidemark_proto::{MAX_BATCH_BYTES, v1};

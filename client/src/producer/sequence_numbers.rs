@@ -5,7 +5,7 @@
 //! * The blocks of a shard have consecutive numbers, independently of other shards. Their coverage is a single range, and stays
 //!   small.
 
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::v1;
 
 /// Next number of each shard.

@@ -8,7 +8,7 @@ use crate::placement::placement_watcher::PlacementWatcher;
 use crate::placement::region_routes::RegionRoutes;
 use crate::placement::routes::Routes;
 use std::sync::Arc;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_server::net::link::LinkPool;
 use tidemark_server::work;
 

@@ -19,8 +19,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use store::BlockStore;
 use tidemark_journal::{AppendError, Damage, Entry, Full, Journal, JournalConfig};
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

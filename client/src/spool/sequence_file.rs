@@ -10,8 +10,8 @@ use crate::error::SpoolError;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 const MAGIC: &[u8; 8] = b"tdmkseq\x01";
 const BYTES: usize = 8 + 16 + 4 + 8 + 4;

@@ -6,8 +6,8 @@ use super::bucket;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tidemark_journal::{AppendError, Journal, Plug};
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
 use tidemark_proto::v1;
 
 /// Time for which a delivered block keeps its file. Longer creates fewer files; shorter sends fewer blocks again after a crash.
@@ -101,8 +101,8 @@ mod tests {
     use crate::delivery::block::BlockKey;
     use crate::spool::{FILES, MIN_FILE_BYTES, OpenedSpool, Spool};
     use std::path::Path;
-    use tidemark_model::data::block::ProducerId;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::block::ProducerId;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     fn open(dir: &Path, limit_bytes: u64) -> OpenedSpool {
         let config = SpoolConfig { spool_after: Duration::ZERO, limit_bytes, ..SpoolConfig::new(dir) };

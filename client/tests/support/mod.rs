@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tidemark_client::ProducerParts;
-use tidemark_model::data::sharding::{ShardCount, page_hash};
+use tidemark_model::data::blocks::sharding::{ShardCount, page_hash};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;

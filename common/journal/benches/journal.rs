@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 use tidemark_journal::{Journal, JournalConfig, SyncPolicy};
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use tidemark_proto::v1;
 

@@ -6,7 +6,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::block::BlockId;
+use tidemark_model::data::blocks::block::BlockId;
 
 /// Reason for which a journal cannot be opened. A later attempt finds it unchanged.
 #[derive(Debug, thiserror::Error)]

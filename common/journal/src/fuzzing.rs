@@ -5,8 +5,8 @@ use crate::recovery::read_buckets;
 use crate::recovery::scan::scan;
 use bytes::Bytes;
 use std::ops::Range;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

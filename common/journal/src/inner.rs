@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 /// Time without a finished write after which the disk counts as stalled. Blocks are refused from then on, before they are counted.
 const STALLED_AFTER: Duration = Duration::from_secs(3);

@@ -24,9 +24,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle, ThreadId};
 use std::time::Duration;
-use tidemark_model::data::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

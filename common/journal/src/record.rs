@@ -12,8 +12,8 @@
 //! into a block. Damage to the surrounding record would then make the forged one valid.
 
 use prost::Message as _;
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

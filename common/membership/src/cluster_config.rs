@@ -4,8 +4,8 @@ use crate::wire::plain_text::{MAX_CLUSTER_BYTES, is_plain};
 use serde::{Deserialize, Serialize};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::protocol::ProtocolNumber;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::fingerprint::SchemaFingerprint;
-use tidemark_model::data::sharding::ShardCount;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Name of the only setting that may differ between compatible configurations.

@@ -13,8 +13,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Incarnation, MemberState, NodeId, Role};
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tokio::time::Instant;
 
 /// Size of the configuration fingerprint before each message.

@@ -8,7 +8,7 @@ use common::{Cluster, NOW_MS, TestEvent, any_event, fill, naive, now, parse, par
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::hot_keys::HotKeySplitting;
+use tidemark_model::data::blocks::hot_keys::HotKeySplitting;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
@@ -178,7 +178,7 @@ proptest! {
         let in_blocks: u32 = split.blocks.iter().map(|block| block.event_count).sum();
         prop_assert_eq!(in_blocks as usize, sent - bad);
         for block in &split.blocks { cluster.apply(block); }
-        let facts = |read: fn(&tidemark_model::data::frame::SiteFacts) -> u64| -> u64 {
+        let facts = |read: fn(&tidemark_model::data::frames::frame::SiteFacts) -> u64| -> u64 {
             let buckets = cluster.shards.iter().flat_map(|shard| shard.buckets());
             buckets.map(|bucket| bucket.sites().filter_map(|site| bucket.facts(site)).map(read).sum::<u64>()).sum()
         };
@@ -241,7 +241,7 @@ fn late_events_are_counted_and_reported() {
 
 #[test]
 fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
-    use tidemark_model::data::frame::Frame;
+    use tidemark_model::data::frames::frame::Frame;
     use tidemark_model::data::schema::Schema;
     use tidemark_model::query::Query;
     use tidemark_model::query::answer::answer;

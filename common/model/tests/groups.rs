@@ -5,15 +5,15 @@ use super::common::{Cluster, NOW_MS, TestEvent, any_event, batches, parse};
 use proptest::prelude::*;
 use prost::Message as _;
 use std::sync::Arc;
-use tidemark_model::data::block::{
+use tidemark_model::data::blocks::block::{
     BlockGroup, BlockHead, BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_COLUMNS, MAX_NAME_BYTES,
 };
-use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::event::{MAX_VALUE, TimeRules};
-use tidemark_model::data::event_table::EventTableBuilder;
-use tidemark_model::data::shard::{Shard, ShardRules};
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::blocks::checksum::EventsChecksum;
+use tidemark_model::data::blocks::event_table::EventTableBuilder;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::slice::BlockPart;
+use tidemark_model::data::events::event::{MAX_VALUE, TimeRules};
+use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -6,8 +6,8 @@ use super::common;
 use common::{Cluster, NOW_MS, TestEvent, batch, fill, naive, parse, rows, to_wire};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::hot_keys::{HotKeySplitting, SALTS, pages_of, unsalted_url};
+use tidemark_model::data::blocks::hot_keys::{HotKeySplitting, SALTS, pages_of, unsalted_url};
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::query::scan::{ScanContext, scan_order_untruncated, winners};
 use tidemark_proto::v1;
 
@@ -138,10 +138,10 @@ fn events_in_the_own_shard_of_a_viral_url_count_even_if_few() {
 fn in_each_bucket_the_first_event_of_a_viral_url_is_in_the_urls_own_shard() {
     let cluster = Cluster::new(1, 64);
     let split = cluster.split(&batch(1, 1, viral_events(4_000).iter().map(to_wire).collect()));
-    let mut decoded = tidemark_model::data::block::DecodedBlock::default();
+    let mut decoded = tidemark_model::data::blocks::block::DecodedBlock::default();
     let mut salts: BTreeMap<String, std::collections::BTreeSet<i64>> = BTreeMap::new();
     for block in &split.blocks {
-        decoded.read(block, tidemark_model::data::sharding::ShardCount::DEFAULT).unwrap();
+        decoded.read(block, tidemark_model::data::blocks::sharding::ShardCount::DEFAULT).unwrap();
         for event in decoded.to_events() {
             let page = std::str::from_utf8(&event.url).unwrap();
             if unsalted_url(page) == Some("/viral") {

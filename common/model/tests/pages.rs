@@ -6,11 +6,11 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
+use tidemark_model::data::blocks::hot_keys::HotKeySplitting;
 use tidemark_model::data::calendar::Calendar;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::hot_keys::HotKeySplitting;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::story::date::Publication;
+use tidemark_model::data::web::story::date::Publication;
 use tidemark_model::pages::{
     Days, Fact, FactSource, Finding, Lookup, PageFacts, PageViews, Quality, publication_time,
 };

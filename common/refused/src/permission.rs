@@ -1,6 +1,6 @@
 //! Permission to read refused events.
 
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::time::Duration;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
-use tidemark_model::data::event_ref;
+use tidemark_model::data::events::event_ref;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;

@@ -3,7 +3,7 @@
 //! The text may be invalid JSON of any depth. So it is scanned once and not parsed, and all else stays as its sender wrote it.
 
 use std::borrow::Cow;
-use tidemark_model::data::json;
+use tidemark_model::data::events::json;
 
 /// Fields of an event. Case does not matter, so that a misspelled field goes as well.
 const EVENT_FIELDS: [&str; 5] = ["address", "ip", "userAgent", "user_agent", "visitor"];

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
-use tidemark_model::data::canonical::is_same_site;
-use tidemark_model::data::derived_id::DerivedId;
+use tidemark_model::data::blocks::derived_id::DerivedId;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1::refused_event::Content;
 use tidemark_proto::v1::{self, Reason};
 

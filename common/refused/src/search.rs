@@ -6,7 +6,7 @@ use prost::Message as _;
 use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 /// Largest number of events that are listed, or sent again, at a time.

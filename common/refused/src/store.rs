@@ -11,9 +11,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_journal::{AppendError, Entry, Journal, JournalConfig, OpenError, SyncPolicy};
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -6,9 +6,9 @@ use super::report::{Finding, Outcome, Severity, counted, quoted};
 use crate::query::field_access::is_personal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidemark_model::data::canonical::is_host_of;
 use tidemark_model::data::similar::similar;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::is_host_of;
 use url::Url;
 
 /// Two trackers send their views within this time. A reload by hand takes longer.

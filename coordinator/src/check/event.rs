@@ -4,11 +4,11 @@ use super::Subject;
 use super::personal::{self, PersonalField};
 use super::report::{EventRow, Outcome, cut, quoted};
 use crate::output::stored_event_json::text;
-use tidemark_model::data::enrich::PAGE;
-use tidemark_model::data::event::OTHER_REQUEST;
+use tidemark_model::data::events::event::OTHER_REQUEST;
 use tidemark_model::data::schema::{Aggregate, Measure};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{VISIT_MS, VISIT_START, VISIT_VIEW};
+use tidemark_model::data::web::enrich::PAGE;
+use tidemark_model::data::web::visits::{VISIT_MS, VISIT_START, VISIT_VIEW};
 use tidemark_proto::v1;
 
 const MAX_IGNORED_NAMES: usize = 8;

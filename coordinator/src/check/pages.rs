@@ -6,7 +6,7 @@ use super::event::{CountedEvent, without_query};
 use super::report::{Finding, PageRow, counted, quoted};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidemark_model::data::list;
+use tidemark_model::data::events::list;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 

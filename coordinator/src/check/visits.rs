@@ -8,7 +8,7 @@ use super::event::CountedEvent;
 use super::report::{Finding, Severity, counted};
 use std::collections::BTreeMap;
 use tidemark_model::data::schema::PREVIOUS_URL;
-use tidemark_model::data::visits::{PAUSE, VISIT_SOURCE};
+use tidemark_model::data::web::visits::{PAUSE, VISIT_SOURCE};
 
 /// Two devices may share an address and a browser.
 const MIN_PROVEN: usize = 2;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::View;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::cluster_client::ClusterClient;

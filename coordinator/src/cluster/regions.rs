@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::query::{QueryError, SiteSelection};
 use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;

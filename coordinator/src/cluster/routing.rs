@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::{Placement, Replication};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::v1;
 
 /// Error text for a cluster without nodes, with the remedy.

@@ -8,7 +8,7 @@ use super::routing::Peer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 

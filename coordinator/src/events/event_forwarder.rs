@@ -41,11 +41,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::canonical;
-use tidemark_model::data::derived_id::DerivedId;
-use tidemark_model::data::sender_clock::ReceiverClock;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::derived_id::DerivedId;
+use tidemark_model::data::events::sender_clock::ReceiverClock;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::web::canonical;
 use tidemark_proto::{
     CLOCK_OFFSET_METADATA, MAX_BATCH_BYTES, SEALED_ON_RECEIPT_METADATA, WITHHELD_SITES_METADATA, v1,
 };

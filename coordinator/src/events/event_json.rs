@@ -5,12 +5,12 @@
 use serde_json::Value;
 use std::collections::BTreeMap;
 use tidemark_model::cluster::identity_scope::SiteSet;
-use tidemark_model::data::block::MAX_BLOCK_EVENTS;
-use tidemark_model::data::canonical;
-use tidemark_model::data::json::{self, shortened};
-use tidemark_model::data::post::{self, JsonEvent, JsonPost};
-use tidemark_model::data::sender_clock::{SenderClock, time_by_receiver};
+use tidemark_model::data::blocks::block::MAX_BLOCK_EVENTS;
+use tidemark_model::data::events::json::{self, shortened};
+use tidemark_model::data::events::post::{self, JsonEvent, JsonPost};
+use tidemark_model::data::events::sender_clock::{SenderClock, time_by_receiver};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 use tidemark_refused::MAX_CONTENT_BYTES;
 use v1::event::{DimensionsEntry, ValuesEntry};

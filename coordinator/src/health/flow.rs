@@ -22,7 +22,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::member::{Role, View};
 use tidemark_model::cluster::placement::{Placement, Replication};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tokio::sync::{Semaphore, watch};

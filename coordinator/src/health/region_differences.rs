@@ -9,7 +9,7 @@ use crate::query::QueryService;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidemark_model::data::event::GRACE;
+use tidemark_model::data::events::event::GRACE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
-use tidemark_model::data::canonical::site_spellings;
+use tidemark_model::data::web::canonical::site_spellings;
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tokio::sync::Notify;

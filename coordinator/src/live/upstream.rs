@@ -20,7 +20,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tidemark_model::data::active::ACTIVE_INTERVAL;
+use tidemark_model::data::frames::active::ACTIVE_INTERVAL;
 use tidemark_model::data::schema::{ACTIVE, READING};
 use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_model::query::MINUTE_STEPS;

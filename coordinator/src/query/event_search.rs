@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::event_id::EventId;
+use tidemark_model::data::events::event_id::EventId;
 use tidemark_model::query::event_search::{EventCursor, EventField, EventSearch, NewestEvents};
 use tidemark_model::query::partial::Gaps;
 use tidemark_model::query::{SiteSelection, StoredUrls, UrlLookup, parse_calendar, with_site_calendar};

@@ -54,7 +54,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_model::data::calendar::{Calendar, SiteCalendars};
-use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::plan::Plan;

@@ -6,7 +6,7 @@ use crate::cluster::fanout::{Deadline, NodeFailure, call_all};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{Peer, ReadRouting};
 use std::collections::BTreeSet;
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;

@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use prost::Message as _;
 use std::num::NonZeroU32;
 use std::ops::Range;
-use tidemark_model::data::measure::moments::VisitorPart;
+use tidemark_model::data::frames::measure::moments::VisitorPart;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{ASK_FOR_LESS, MAX_GAPS};

@@ -4,8 +4,8 @@
 
 use crate::query::AnswerError;
 use std::collections::BTreeSet;
-use tidemark_model::data::cardinality::OTHER;
 use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::frames::cardinality::OTHER;
 use tidemark_model::query::QueryError;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use serde_json::json;
 use std::time::Duration;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tokio::runtime::Builder;
 use tokio::time::Instant;
 use tonic::Status;

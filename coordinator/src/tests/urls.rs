@@ -5,10 +5,10 @@ use super::support::paused_cluster::PausedCluster;
 use super::support::test_cluster::{config, event, now};
 use axum::http::Method;
 use serde_json::{Value, json};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::split::{SplitRules, split};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::split::{SplitRules, split};
+use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::v1;
 
 /// Returns a cluster whose nodes keep no parameter, with events of a sender that keeps all.

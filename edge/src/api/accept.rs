@@ -16,11 +16,11 @@ use crate::visits::{Placed, ToldVisits};
 use axum::http::header::USER_AGENT;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
-use tidemark_model::data::enrich::{ClientHints, PREFETCH_HEADERS, means_prefetch};
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::post::recent::PostHash;
+use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::events::post::recent::PostHash;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::VisitChange;
+use tidemark_model::data::web::enrich::{ClientHints, PREFETCH_HEADERS, means_prefetch};
+use tidemark_model::data::web::visits::VisitChange;
 use tidemark_server::http_error::ApiError;
 use tokio::time::Instant;
 

@@ -4,8 +4,8 @@ use axum::http::{HeaderMap, HeaderName};
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
 /// Clients with the same number share a rate limit.
-pub(crate) use tidemark_model::data::visitor::client_number as rate_key;
-pub(crate) use tidemark_model::data::visitor::parse_address as parse;
+pub(crate) use tidemark_model::data::web::visitor::client_number as rate_key;
+pub(crate) use tidemark_model::data::web::visitor::parse_address as parse;
 
 /// Header in which proxies report the client's address.
 pub(super) const FORWARDED_FOR: &str = "x-forwarded-for";

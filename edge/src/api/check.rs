@@ -14,7 +14,7 @@ use axum::{Extension, Json};
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use url::form_urlencoded;

@@ -15,7 +15,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use std::sync::Arc;
-use tidemark_model::data::post::recent::idempotency_key;
+use tidemark_model::data::events::post::recent::idempotency_key;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::listener::Shortcut;
 use tidemark_server::net::maybe_tls_stream::PeerInfo;

@@ -1,7 +1,7 @@
 //! Bodies in JSON.
 
 use std::borrow::Cow;
-use tidemark_model::data::json;
+use tidemark_model::data::events::json;
 
 /// Returns the text of a body, without faults that have one possible remedy: a damaged character affects only its own text. `for_nan`
 /// replaces `NaN` and `Infinity`.

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::Arc;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use xxhash_rust::xxh3::xxh3_64;
 
 const TRACKER: &str = include_str!(concat!(env!("OUT_DIR"), "/tidemark.js"));

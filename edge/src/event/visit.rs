@@ -6,9 +6,9 @@ use crate::post::trail::Landing;
 use crate::visits::VisitOf;
 use std::io;
 use std::sync::Arc;
-use tidemark_model::data::enrich::{LinkTags, NO_HOST, referrer_host};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{Clues, Link, LinkPlace, Page, Session};
+use tidemark_model::data::web::enrich::{LinkTags, NO_HOST, referrer_host};
+use tidemark_model::data::web::visits::{Clues, Link, LinkPlace, Page, Session};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

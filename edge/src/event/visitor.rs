@@ -19,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTable, FairTables};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
-use tidemark_model::data::visits::{LONGEST_STAY_MS, Packer, Unpacker};
+use tidemark_model::data::web::visitor::{self, SALT_BYTES, salt_of_day, salt_of_key, visitor_hash};
+use tidemark_model::data::web::visits::{LONGEST_STAY_MS, Packer, Unpacker};
 use tidemark_proto::v1;
 
 const MS_PER_DAY: i64 = 86_400_000;

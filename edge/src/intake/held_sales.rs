@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Producer;
-use tidemark_model::data::order::Amount;
+use tidemark_model::data::blocks::order::Amount;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;

@@ -7,9 +7,9 @@ use crate::api::refusal;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::region::SiteBindings;
-use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_server::http_error::ApiError;
 
 pub(crate) struct IntakeRules {

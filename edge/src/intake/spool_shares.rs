@@ -5,7 +5,7 @@
 //! Invariant: a site has the whole spool as long as no other one has sent events.
 
 use std::collections::BTreeMap;
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 
 const COUNT_FROM_PERCENT: u64 = 50;
 const REFUSE_FROM_PERCENT: u64 = 90;

@@ -88,8 +88,8 @@ mod tests {
     use crate::intake::Confirmation;
     use crate::post::retries::{Arrival, Earlier, PostKey, Retries};
     use std::time::Duration;
-    use tidemark_model::data::event::TimeRules;
-    use tidemark_model::data::post::recent::PostHash;
+    use tidemark_model::data::events::event::TimeRules;
+    use tidemark_model::data::events::post::recent::PostHash;
     use tidemark_model::data::time::EventTime;
     use tidemark_server::work::budget::{Budget, Owner};
     use tokio::time::sleep;

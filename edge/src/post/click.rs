@@ -5,9 +5,9 @@
 use super::PostedEvent;
 use crate::sites::{Sites, is_subdomain};
 use serde::Deserialize;
-use tidemark_model::data::canonical::{public_address, without_sessions};
-use tidemark_model::data::enrich::channel;
 use tidemark_model::data::schema::LINK_URL;
+use tidemark_model::data::web::canonical::{public_address, without_sessions};
+use tidemark_model::data::web::enrich::channel;
 use url::Url;
 
 /// Endings of documents, archives, installers and media files.

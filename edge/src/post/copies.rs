@@ -2,7 +2,7 @@
 
 use super::Post;
 use crate::sites::Sites;
-use tidemark_model::data::enrich::copies::{original_address, original_host, serves_copies};
+use tidemark_model::data::web::enrich::copies::{original_address, original_host, serves_copies};
 
 impl Post<'_> {
     /// Replaces the addresses of copies by those of their originals. Returns the first page of the post, if the post comes from a copy.

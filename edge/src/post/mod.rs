@@ -22,10 +22,10 @@ use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::json;
-use tidemark_model::data::order::IdRule;
-use tidemark_model::data::post::{BodyError, JsonEvent, JsonPost};
-use tidemark_model::data::sender_clock::SenderClock;
+use tidemark_model::data::blocks::order::IdRule;
+use tidemark_model::data::events::json;
+use tidemark_model::data::events::post::{BodyError, JsonEvent, JsonPost};
+use tidemark_model::data::events::sender_clock::SenderClock;
 use trail::{Landing, PostedSession, PostedTrail};
 use url::form_urlencoded;
 

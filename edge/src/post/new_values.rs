@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{BuildHasher as _, BuildHasherDefault, Hasher, RandomState};
 use std::net::IpAddr;
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
-use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::frames::cardinality::OTHER;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, EventTime};
 use tidemark_proto::v1;

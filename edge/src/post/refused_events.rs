@@ -5,7 +5,7 @@
 use crate::api::refusal::RefusalReason;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::{Cause, Reason};
 use tidemark_refused::{CopyQueue, CopyTask, DEFAULT_SPACE_BYTES, RefusedBatch, RefusedBy, send_to_nodes};

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::post::recent::{PostHash, RecentPosts};
+use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::events::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{Packer, Unpacker};
+use tidemark_model::data::web::visits::{Packer, Unpacker};
 
 /// Limit of one site. All sites have twice as much, because `FairTables` protects half for quiet ones.
 const MAX_UNANSWERED: usize = 10_000;

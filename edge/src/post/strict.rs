@@ -20,9 +20,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
-use tidemark_model::data::canonical::MAX_SITE_BYTES;
-use tidemark_model::data::json;
-use tidemark_model::data::sender_clock::SenderClock;
+use tidemark_model::data::events::json;
+use tidemark_model::data::events::sender_clock::SenderClock;
+use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
 
 /// Returns the post in a body; `None` if it needs the lenient reader.
 pub(super) fn parse(body: &[u8]) -> Option<Post<'_>> {

@@ -5,7 +5,7 @@
 use super::{PostedEvent, posted};
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tidemark_model::data::sender_clock::SenderClock;
+use tidemark_model::data::events::sender_clock::SenderClock;
 
 /// The tracker has room for fewer.
 const MAX_STEPS: usize = 128;
@@ -27,7 +27,7 @@ pub(super) struct JsonTrail<'a> {
     steps: Vec<&'a RawValue>,
 }
 
-/// See [`tidemark_model::data::visits::Session`].
+/// See [`tidemark_model::data::web::visits::Session`].
 #[derive(Clone, Debug, Deserialize, PartialEq)]
 pub(crate) struct PostedSession {
     pub(crate) id: String,

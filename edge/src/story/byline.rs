@@ -3,10 +3,10 @@
 //! Filters for stored values rely on the normal form of a plain byline, which `names::authors` defines.
 
 use super::is_among;
-use tidemark_model::data::list::{MAX_GROUPED_ITEMS, is_full_name};
-use tidemark_model::data::story::date::Publication;
-use tidemark_model::data::story::names;
-use tidemark_model::data::story::text::folded;
+use tidemark_model::data::events::list::{MAX_GROUPED_ITEMS, is_full_name};
+use tidemark_model::data::web::story::date::Publication;
+use tidemark_model::data::web::story::names;
+use tidemark_model::data::web::story::text::folded;
 
 /// Words for "by". Most can be a part of a name, so they count only after one of [`LEADS`] or a number.
 const PREPOSITIONS: &str = "av by da de di door from par por przez van von";

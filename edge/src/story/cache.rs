@@ -6,7 +6,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use tidemark_model::data::story::headline::is_home;
+use tidemark_model::data::web::story::headline::is_home;
 use xxhash_rust::xxh3::xxh3_128_with_secret;
 
 /// At this number the cache is cleared. A story has at most 4 KB, and most have a tenth of that.

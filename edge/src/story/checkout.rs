@@ -3,7 +3,7 @@
 //! A theme may wrap any page in an `article`, and a plug-in may date it. As a story, a checkout would take the credit for every sale.
 
 use super::is_among;
-use tidemark_model::data::story::headline::path;
+use tidemark_model::data::web::story::headline::path;
 
 /// Names of such pages, and of the terms that a buyer reads on the way, in English, German, French, Spanish, Italian, Portuguese and Dutch.
 const STEPS: &str = "\

@@ -1,8 +1,8 @@
 //! Dates that need their page to be read: `03/04/2024`, a date among other words, and the date in a permalink.
 
 use super::is_among;
-use tidemark_model::data::story::date::Publication;
-use tidemark_model::data::story::headline::path;
+use tidemark_model::data::web::story::date::Publication;
+use tidemark_model::data::web::story::headline::path;
 
 /// Languages whose writers use both orders of day and month.
 const BOTH_ORDERS: &str = "en en-ca en-ph es-pr es-us fr-ca";

@@ -12,11 +12,11 @@ use Source::{Articles, Meta, Others};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use tidemark_model::data::list::{ListDimension, MAX_GROUPED_ITEMS, SEPARATOR, is_full_name};
-use tidemark_model::data::story::date::Publication;
-use tidemark_model::data::story::headline::{SiteNames, as_heading, as_last_heading, is_home, path};
-use tidemark_model::data::story::names;
-use tidemark_model::data::story::text::{folded, is_name, readable, shortened};
+use tidemark_model::data::events::list::{ListDimension, MAX_GROUPED_ITEMS, SEPARATOR, is_full_name};
+use tidemark_model::data::web::story::date::Publication;
+use tidemark_model::data::web::story::headline::{SiteNames, as_heading, as_last_heading, is_home, path};
+use tidemark_model::data::web::story::names;
+use tidemark_model::data::web::story::text::{folded, is_name, readable, shortened};
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
 /// Places to look for a value. Each has names with spaces between them, in the order of preference.

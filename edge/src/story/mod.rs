@@ -16,10 +16,10 @@ pub(crate) use cache::StoryCache;
 use crate::post::PostedEvent;
 use std::borrow::Cow;
 use std::sync::Arc;
-use tidemark_model::data::event::MAX_DIMENSION_BYTES;
-use tidemark_model::data::json;
-use tidemark_model::data::story::headline::SiteNames;
-use tidemark_model::data::story::text;
+use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::events::json;
+use tidemark_model::data::web::story::headline::SiteNames;
+use tidemark_model::data::web::story::text;
 
 /// Markup of an event that has the same as the last event with markup in its post.
 const SAME_MARKUP: &str = r#""same""#;

@@ -1,7 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tidemark_model::data::list::SEPARATOR;
+use tidemark_model::data::events::list::SEPARATOR;
 
 const KIND: [&str; 2] = ["html:kind", ""];
 const POST: [&str; 2] = ["html:class", "single single-post"];

@@ -3,9 +3,9 @@
 use serde_json::Value;
 use std::cell::Cell;
 use std::collections::BTreeMap;
-use tidemark_model::data::json;
-use tidemark_model::data::story::headline::path;
-use tidemark_model::data::story::text::{folded, is_name, readable, shortened};
+use tidemark_model::data::events::json;
+use tidemark_model::data::web::story::headline::path;
+use tidemark_model::data::web::story::text::{folded, is_name, readable, shortened};
 
 /// Limit for the things of a page, and for the values of a property.
 const MAX_ITEMS: usize = 64;

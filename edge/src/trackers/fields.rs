@@ -5,10 +5,10 @@ use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_model::data::digits::currency_decimals;
-use tidemark_model::data::event::visitor_hash;
-use tidemark_model::data::json::{self, WrongValue};
-use tidemark_model::data::list::ListDimension;
-use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::events::event::visitor_hash;
+use tidemark_model::data::events::json::{self, WrongValue};
+use tidemark_model::data::events::list::ListDimension;
+use tidemark_model::data::events::refund::is_refund;
 use url::{Url, form_urlencoded};
 
 /// Most properties of an event that become dimensions. Blocks have a limited number of columns, which all events of a batch share.

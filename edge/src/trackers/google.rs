@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::events::refund::is_refund;
 
 /// Parameters that have a place of their own in an event.
 const NO_PROPERTIES: [&str; 5] =

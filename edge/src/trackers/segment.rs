@@ -10,8 +10,8 @@ use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use tidemark_model::data::refund::is_refund;
-use tidemark_model::data::story::text::folded;
+use tidemark_model::data::events::refund::is_refund;
+use tidemark_model::data::web::story::text::folded;
 
 /// Calls by name, and by the first letter, as browsers send them.
 pub(super) const PATHS: &[&str] = &[

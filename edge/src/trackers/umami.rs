@@ -11,7 +11,7 @@ use crate::post::PostedEvent;
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
-use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::events::refund::is_refund;
 use url::{Url, form_urlencoded};
 
 pub(super) fn parse(request: &TrackerRequest<'_>) -> Result<TrackedEvents, String> {

@@ -5,11 +5,13 @@
 use crate::post::ids::ASSIGNED;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::event::OTHER_REQUEST;
-use tidemark_model::data::order::Amount;
-use tidemark_model::data::refund::is_refund;
+use tidemark_model::data::blocks::order::Amount;
+use tidemark_model::data::events::event::OTHER_REQUEST;
+use tidemark_model::data::events::refund::is_refund;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{Clues, Credit, PAUSE, Page, VISIT_ENTRY, VISIT_SOURCE, VisitTracker};
+use tidemark_model::data::web::visits::{
+    Clues, Credit, PAUSE, Page, VISIT_ENTRY, VISIT_SOURCE, VisitTracker,
+};
 use tidemark_proto::v1;
 
 /// Memory of a page with long texts.

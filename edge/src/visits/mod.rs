@@ -20,9 +20,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use texts::VisitTexts;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{
+use tidemark_model::data::web::visits::{
     CarriedVisit, Clues, Credit, Page, PlacedPost, Session, VisitChange, VisitTracker,
 };
 use tidemark_proto::v1;

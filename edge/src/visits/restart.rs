@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::{fs, io};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
 use tidemark_model::data::time::Clock;
-use tidemark_model::data::visits::{Packer, Unpacker};
+use tidemark_model::data::web::visits::{Packer, Unpacker};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const FILE: &str = "visits";

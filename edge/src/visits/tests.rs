@@ -9,10 +9,10 @@ use crate::post::retries::{Arrival, PostKey};
 use crate::sites::Sites;
 use serde_json::{Value, json};
 use std::path::Path;
-use tidemark_model::data::event::MAX_DIMENSION_BYTES;
-use tidemark_model::data::post::recent::PostHash;
+use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
+use tidemark_model::data::events::post::recent::PostHash;
 use tidemark_model::data::time::Clock;
-use tidemark_model::data::visits::Packer;
+use tidemark_model::data::web::visits::Packer;
 
 const MIDNIGHT: i64 = 20_000 * DAY;
 const DAY: i64 = 86_400_000;

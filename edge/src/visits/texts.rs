@@ -14,9 +14,9 @@ use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 use std::path::Path;
 use std::sync::OnceLock;
 use std::{fs, io};
-use tidemark_model::data::canonical;
-use tidemark_model::data::visitor::salt_of_key;
-use tidemark_model::data::visits::{CarriedVisit, Unpacker};
+use tidemark_model::data::web::canonical;
+use tidemark_model::data::web::visitor::salt_of_key;
+use tidemark_model::data::web::visits::{CarriedVisit, Unpacker};
 
 /// Start of all texts, with the version of their form.
 pub(crate) const TEXT_PREFIX: &str = "tm1";

@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, Pairs, set_once};
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::routes::Shape::{self, Integer, List, Number, Object, Text};

@@ -4,7 +4,7 @@
 //! `http` and `https`, or `www.`.
 
 use std::collections::BTreeSet;
-use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::web::canonical::{self, KeepParams};
 
 /// Names of files that servers show for a folder. Matomo calls it `index`.
 const INDEX: [&str; 5] = ["index", "index.html", "index.htm", "index.php", "default.aspx"];

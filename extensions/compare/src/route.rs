@@ -10,7 +10,7 @@ use axum::http::Uri;
 use serde_json::Value;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, set_once};
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};

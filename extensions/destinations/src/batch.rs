@@ -9,7 +9,7 @@ use crate::segment_events::SegmentEvents;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use tidemark_history::export::StoredFlush;
-use tidemark_model::data::block::BlockError;
+use tidemark_model::data::blocks::block::BlockError;
 use tidemark_model::data::time::EventTime;
 
 /// Largest batch. A single event may exceed the size.

@@ -3,8 +3,8 @@
 use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::event_id;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::events::event_id;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::Xxh3;

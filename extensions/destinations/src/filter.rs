@@ -1,8 +1,8 @@
 //! Filters: the events that a destination gets.
 
 use crate::event::{ArchivedEvent, Field};
-use tidemark_model::data::canonical::KeepParams;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::condition::parse_filter;
 use tidemark_model::query::similar::similar;
 use tidemark_model::query::{self, Predicate, SiteSelection, StoredUrls};

@@ -11,11 +11,11 @@ use tidemark_history::format::SegmentError;
 use tidemark_history::format::table::ArchivedBlocks;
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::store::{Store, StoreError};
-use tidemark_model::data::block::{BlockError, DecodedBlock};
-use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::hot_keys::url_of;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::{BlockError, DecodedBlock};
+use tidemark_model::data::blocks::hot_keys::url_of;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 #[derive(Debug, thiserror::Error)]
@@ -137,11 +137,11 @@ impl SegmentEvents {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use tidemark_model::data::canonical::KeepParams;
-    use tidemark_model::data::event::TimeRules;
+    use tidemark_model::data::blocks::split::{SplitRules, split};
+    use tidemark_model::data::events::event::TimeRules;
     use tidemark_model::data::schema::Schema;
-    use tidemark_model::data::split::{SplitRules, split};
     use tidemark_model::data::time::EventTime;
+    use tidemark_model::data::web::canonical::KeepParams;
     use v1::event::{DimensionsEntry, ValuesEntry};
 
     pub(crate) const SHARDS: u32 = 4;

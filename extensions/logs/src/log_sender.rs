@@ -4,7 +4,7 @@ use crate::import::ChunkBatches;
 use crate::visits::LogVisits;
 use std::sync::Arc;
 use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, Totals};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;

@@ -1,6 +1,6 @@
 //! Visits of the lines of a log.
 
-use tidemark_model::data::visits::VisitTracker;
+use tidemark_model::data::web::visits::VisitTracker;
 use tidemark_proto::v1;
 
 /// Memory for the visits of half an hour.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use tidemark_logs::log::{LineFault, LogEvent, LogFormat, ParseOptions, parse_line};
 use tidemark_logs::reader::{LogReader, scan_newest_time};
-use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::web::canonical::{self, KeepParams};
 
 const BUCKET_S: i64 = 300;
 /// Differs from the logs' own site, whose pages would not count as referrers.

@@ -7,7 +7,7 @@ use rmcp::model::JsonObject;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::error::Error;
 use tidemark_client::{ClientError, ClientTls, Credential, Dialer, QueryClient};
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
 use tidemark_server::http_error::code_name;

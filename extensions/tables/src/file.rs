@@ -16,12 +16,12 @@ use tidemark_history::format::parquet::file::base_properties;
 use tidemark_history::format::rows::layout::{ColumnKind, Layout};
 use tidemark_history::format::rows::{RowGroupEncoder, format_reasons, slices};
 use tidemark_history::format::table::columns::{EventIds, TableColumn, columns_of as raw_columns, values_of};
-use tidemark_model::data::event_table::{EventTable, EventTableBuilder};
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::blocks::event_table::{EventTable, EventTableBuilder};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Schema};
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -3,7 +3,7 @@
 //! Source: the class `PreambleUtil` of Apache DataSketches' package `hll`, which documents the layout. A coupon has the number of a register in
 //! its lower 26 bits and the value of the register above. The number has 14 bits here; the other 12 distinguish coupons of the same register.
 
-use tidemark_model::data::measure::unique::Unique;
+use tidemark_model::data::frames::measure::unique::Unique;
 
 /// Binary logarithm of the number of registers.
 const REGISTER_BITS: u32 = 14;

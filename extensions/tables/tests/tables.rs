@@ -21,8 +21,8 @@ use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::retention::Retention;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
+use tidemark_model::data::blocks::hot_keys::{salted_page, url_of};
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::hot_keys::{salted_page, url_of};
 use tidemark_tables::{DeltaError, DeltaReport, DeltaTable, Tables};
 
 const ALL: [DeltaTable; 5] = DeltaTable::ALL;

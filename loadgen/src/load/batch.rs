@@ -8,7 +8,7 @@ use crate::traffic::views::{View, ViewGenerator};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::block::MAX_BLOCK_EVENTS;
+use tidemark_model::data::blocks::block::MAX_BLOCK_EVENTS;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tokio::time::Instant;
@@ -212,10 +212,10 @@ mod tests {
     use super::*;
     use crate::traffic::profile::MAX_URLS;
     use prost::Message as _;
-    use tidemark_model::data::canonical::KeepParams;
-    use tidemark_model::data::event::TimeRules;
-    use tidemark_model::data::sharding::ShardCount;
-    use tidemark_model::data::split::{SplitRules, split};
+    use tidemark_model::data::blocks::sharding::ShardCount;
+    use tidemark_model::data::blocks::split::{SplitRules, split};
+    use tidemark_model::data::events::event::TimeRules;
+    use tidemark_model::data::web::canonical::KeepParams;
     use tidemark_proto::MAX_BATCH_BYTES;
 
     const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);

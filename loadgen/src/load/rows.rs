@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Backoff, BatchOutcome, DeliveryError, Link, Undelivered, open};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;

@@ -13,7 +13,7 @@ use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{BatchOutcome, ClientError, Producer, ProducerConfig, ProducerParts, SendError};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use rand::RngExt as _;
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, PREVIOUS_URL};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{
+use tidemark_model::data::web::visits::{
     RECENT_STORY, VIEW_CONTINUED, VISIT_CAMPAIGN, VISIT_CHANNEL, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS,
     VISIT_SOURCE, VISIT_START, VISIT_STORY, VISIT_VIEW,
 };

@@ -12,10 +12,10 @@ use super::{dimension, value};
 use bytes::Bytes;
 use rand::RngExt as _;
 use std::collections::BTreeMap;
-use tidemark_model::data::enrich::{self, LinkTags};
 use tidemark_model::data::schema::{PREVIOUS_URL, REVENUE};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::{VISIT_TAGS, VisitTracker};
+use tidemark_model::data::web::enrich::{self, LinkTags};
+use tidemark_model::data::web::visits::{VISIT_TAGS, VisitTracker};
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
 /// Pattern of the pages of products.

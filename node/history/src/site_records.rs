@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 use std::collections::{BTreeSet, HashMap};
-use tidemark_model::data::canonical::site_spellings;
+use tidemark_model::data::web::canonical::site_spellings;
 use tidemark_proto::v1::{Goal, Note, SharedLink};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -7,7 +7,7 @@ use crate::store::{CreateOutcome, ObjectInfo, Store, StoreError};
 use bytes::Bytes;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::order::BallotBox;
+use tidemark_model::data::blocks::order::BallotBox;
 use tidemark_model::data::time::EventTime;
 
 pub(crate) const FOLDER: &str = "ties";

@@ -12,12 +12,12 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::sync::Arc;
 use tidemark_history::legacy::raw_v2::RawWriter;
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::split::{SplitRules, split};
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::v1;
 
 struct Counting;

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::{ClosedTable, Frame};
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::frame::{ClosedTable, Frame};
 use tidemark_model::data::time::BucketStart;
 
 /// Largest number of events that one merge copies. A larger bucket stays in several tables, so that a merge takes at most about 100 MB.
@@ -196,8 +196,8 @@ fn is_merged_alone(events: usize) -> bool {
 mod tests {
     use super::*;
     use prost::Message as _;
-    use tidemark_model::data::event::TimeRules;
-    use tidemark_model::data::shard::{Shard, ShardRules};
+    use tidemark_model::data::events::event::TimeRules;
+    use tidemark_model::data::frames::shard::{Shard, ShardRules};
     use tidemark_proto::v1;
 
     /// Returns the table of a shard with this many equal events.

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use tidemark_history::catalog::replacement::DayCoverage;
 use tidemark_history::catalog::{BucketHistory, DayReplacement, History};
 use tidemark_history::day::DayStart;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Days with loaded coverage, apart from those with blocks in the journal. Beyond this number the days that were loaded first are dropped.
@@ -204,8 +204,8 @@ mod tests {
     use super::*;
     use tidemark_history::catalog::replacement::ReplacementRecord;
     use tidemark_history::store::paths::ObjectPath;
-    use tidemark_model::data::block::ProducerId;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::block::ProducerId;
+    use tidemark_model::data::blocks::sharding::ShardCount;
     use tidemark_model::data::time::EventTime;
     use tidemark_proto::v1;
 

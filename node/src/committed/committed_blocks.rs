@@ -14,10 +14,10 @@ use std::time::Duration;
 use tidemark_history::catalog::replacement::DayCoverage;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::day::DayStart;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::shard::RecentBlocks;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::shard::RecentBlocks;
 use tidemark_model::data::time::EventTime;
 use tokio::sync::watch;
 

@@ -12,8 +12,8 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 use tokio::sync::{OwnedRwLockWriteGuard, RwLock, RwLockReadGuard, watch};
 

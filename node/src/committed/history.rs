@@ -33,7 +33,7 @@ use tidemark_history::store::probe::store_facts;
 use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy, Retryable, SplitMix64, retry};
 use tidemark_history::store::{Store, StoreError, StoreIdentity};
 use tidemark_journal::Journal;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tokio::sync::{Notify, watch};

@@ -7,8 +7,8 @@ use crate::shard::ShardResources;
 use std::collections::HashMap;
 use std::fmt::Display;
 use tidemark_journal::{Entry, ReadError};
-use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock};
+use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

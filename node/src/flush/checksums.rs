@@ -3,9 +3,9 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::checksum::EventsChecksum;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 
 /// Blocks, and the checksum of their events in one bucket.
 pub(super) type SummedBlocks = (Coverage, EventsChecksum);
@@ -35,8 +35,8 @@ impl FlushChecksums {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::block::{BlockId, ProducerId};
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     #[test]
     fn a_shard_is_compared_once_its_last_table_is_written() {

@@ -43,7 +43,7 @@ use std::time::Duration;
 use tidemark_history::catalog::commit::CommitOutcome;
 use tidemark_journal::Full;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -6,11 +6,11 @@
 use super::Flusher;
 use std::sync::Arc;
 use tidemark_journal::Entry;
-use tidemark_model::data::block::{DecodedBlock, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::{DecodedBlock, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::blocks::time_filter::is_timed_by_receiver;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::data::time_filter::is_timed_by_receiver;
 use tidemark_server::work;
 
 impl Flusher {

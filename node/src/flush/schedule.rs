@@ -12,8 +12,8 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidemark_model::data::event::GRACE;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::events::event::GRACE;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tokio::time::Instant;
 
@@ -122,7 +122,7 @@ pub(super) fn is_closed(bucket: BucketStart, now: EventTime) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     fn at(seconds: u64) -> EventTime {
         EventTime::from_unix_ms(seconds as i64 * 1000)

@@ -8,10 +8,10 @@ use futures::StreamExt as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_journal::{Entry, Journal};
-use tidemark_model::data::block::SMALL_BLOCK_BYTES;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::SMALL_BLOCK_BYTES;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 
 /// Size limit of one commit, in bytes of blocks. The rest goes into the next one.

@@ -15,11 +15,11 @@ use tidemark_history::catalog::commit::listed_sites;
 use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::format::table::TableWriter;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
-use tidemark_model::data::block::{BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_EVENTS};
-use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
-use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, JoinedBlocks, MAX_BLOCK_EVENTS};
+use tidemark_model::data::blocks::checksum::EventsChecksum;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -7,8 +7,8 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tidemark_model::data::canonical;
-use tidemark_model::data::site_events::SiteEvents;
+use tidemark_model::data::blocks::site_events::SiteEvents;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::work::budget::{Budget, Owner, Reservation, Share};

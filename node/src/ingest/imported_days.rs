@@ -3,8 +3,8 @@
 //! That limit also tells which answers can lack events while a node or a region is away. So a query for imported numbers must not rely on it.
 
 use crate::config::NodeConfig;
-use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, TimeRules};
-use tidemark_model::data::event_ref::EventRef;
+use tidemark_model::data::events::event::{DEFAULT_ACCEPT_LATE, TimeRules};
+use tidemark_model::data::events::event_ref::EventRef;
 use tidemark_model::data::schema::{Aggregate, KIND_FIELD, Measure};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::correction::{IMPORTED, import_number};

@@ -3,8 +3,8 @@
 use crate::ingest::admission::AdmissionError;
 use crate::shard::ApplyError;
 use tidemark_journal::{AppendError, Full};
-use tidemark_model::data::block::BlockError;
-use tidemark_model::data::shard::ApplyOutcome;
+use tidemark_model::data::blocks::block::BlockError;
+use tidemark_model::data::frames::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;
 

@@ -169,7 +169,7 @@ mod tests {
     use super::*;
     use tidemark_model::cluster::member::{Member, NodeId, View};
     use tidemark_model::cluster::placement::Replication;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
     use tidemark_model::data::time::EventTime;
 
     struct FixedClock(EventTime);

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::catalog::part::SiteHash;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query};
 use tidemark_proto::v1;

@@ -4,7 +4,7 @@ use super::query_context::QueryContext;
 use crate::shard::ShardView;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{RowScan, ScanKind, ScanResult, TooManyUrls, UrlSums, order_query};

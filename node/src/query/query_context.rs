@@ -13,7 +13,7 @@ use std::sync::atomic::AtomicBool;
 use tidemark_history::catalog::DayForm;
 use tidemark_history::day::DayStart;
 use tidemark_history::reader::{ShardFilter, ShardSet};
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
 use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, needs_bucket};

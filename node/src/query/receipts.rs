@@ -15,10 +15,10 @@ use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::ColdRequest;
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
-use tidemark_model::data::canonical::{is_same_site, site_name};
-use tidemark_model::data::frame::{Frame, SiteFacts};
+use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::canonical::{is_same_site, site_name};
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 

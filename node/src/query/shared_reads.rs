@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tidemark_history::format::cold::ColdRows;
 use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tokio::sync::{oneshot, watch};

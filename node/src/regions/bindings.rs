@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tidemark_history::catalog::{History, KnownSites};
 use tidemark_history::regions::bindings;
 use tidemark_model::cluster::binding_log::BindingLog;
-use tidemark_model::data::canonical::is_same_site;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::time::sleep;
 

@@ -15,7 +15,7 @@ use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::jobs::JobError;
 use tidemark_history::regions::parts::{CoverageByShard, SharedPart, WantedParts, table_of};
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;

@@ -12,7 +12,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tokio::time::Instant;

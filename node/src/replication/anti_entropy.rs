@@ -25,7 +25,7 @@ use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{Member, MemberState, NodeId, View};
 use tidemark_model::cluster::ownership::{Compared, Ownership};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tidemark_server::work::budget::Budget;

@@ -17,8 +17,8 @@ use tidemark_journal::Damage;
 use tidemark_model::cluster::acceptance::RuleHistory;
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::cluster::ownership::LostJournal;
-use tidemark_model::data::event::MAX_AHEAD;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::events::event::MAX_AHEAD;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
 const FILE: &str = "complete-until";

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidemark_model::cluster::member::{MemberState, NodeId, View};
 use tidemark_model::cluster::ownership::{KnownPeers, LostJournal, Ownership};
 use tidemark_model::cluster::placement::{Placement, Replication};
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 
 /// Nodes that may have acknowledged blocks which this node lacks, each with the shards of these blocks.

@@ -6,7 +6,7 @@ use super::error::{ApplyError, ShardError};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::shard::ApplyOutcome;
+use tidemark_model::data::frames::shard::ApplyOutcome;
 use tokio::sync::oneshot;
 
 type Outcome = Result<ApplyOutcome, ApplyError>;

@@ -13,8 +13,8 @@ use super::incoming::{AcceptedBlock, IncomingBlock, JournalOutcomes};
 use super::resources::ShardResources;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockGroup, BlockHead, BlockId};
-use tidemark_model::data::shard::ApplyOutcome;
+use tidemark_model::data::blocks::block::{BlockGroup, BlockHead, BlockId};
+use tidemark_model::data::frames::shard::ApplyOutcome;
 use tidemark_proto::v1;
 use tokio::sync::oneshot;
 

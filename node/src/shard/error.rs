@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 use tidemark_journal::AppendError;
-use tidemark_model::data::block::BlockError;
+use tidemark_model::data::blocks::block::BlockError;
 
 /// Reason why a shard did not answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

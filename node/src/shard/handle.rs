@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 
 /// Handle of a shard. Cheap to clone. Its `async` methods fail if the actor does not answer.

@@ -9,9 +9,9 @@ use crate::metrics::NodeMeter;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tidemark_journal::{AppendError, Journal, Plug, Reservation};
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::shard::ApplyOutcome;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::shard::ApplyOutcome;
 use tidemark_proto::v1;
 
 pub(crate) struct IncomingBlock {

@@ -4,8 +4,8 @@ use super::rebuild::{RebuiltBucket, RebuiltShard, rebuild_bucket, rebuild_shard,
 use super::resources::ShardResources;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_server::work;
 

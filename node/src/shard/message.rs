@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::day::DayStart;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
 pub(super) enum ShardMsg {

@@ -8,7 +8,7 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use tidemark_model::data::block::BlockId;
+use tidemark_model::data::blocks::block::BlockId;
 
 /// Quarantined blocks of a shard. Beyond this number the oldest are forgotten.
 const MAX_QUARANTINED: usize = 1024;

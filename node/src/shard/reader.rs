@@ -9,7 +9,7 @@ use crate::query::cursor::watermark::ShardMark;
 use crate::query::query_context::QueryContext;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tokio::sync::oneshot;
 

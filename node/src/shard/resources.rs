@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use tidemark_journal::Journal;
-use tidemark_model::data::shard::{ScratchPool, ShardRules};
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::shard::{ScratchPool, ShardRules};
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{Semaphore, watch};
 

@@ -17,11 +17,11 @@ use crate::shard::quarantine::Quarantine;
 use bytes::Bytes;
 use std::time::Duration;
 use test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, pages};
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::split::{SplitRules, split};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::split::{SplitRules, split};
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::event::DimensionsEntry;
@@ -74,8 +74,8 @@ async fn a_shard_that_keeps_failing_stays_down_and_the_others_go_on() {
 #[test]
 fn a_block_that_made_a_shard_fail_is_quarantined() {
     let quarantine = Quarantine::default();
-    let id = tidemark_model::data::block::BlockId {
-        producer: tidemark_model::data::block::ProducerId::from_u128(1),
+    let id = tidemark_model::data::blocks::block::BlockId {
+        producer: tidemark_model::data::blocks::block::ProducerId::from_u128(1),
         shard: ShardCount::DEFAULT.shard(0).unwrap(),
         seq: 5,
     };

@@ -4,9 +4,9 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
 type Blocks = BTreeMap<(ShardId, BucketStart), Coverage>;
@@ -87,8 +87,8 @@ impl UnreadableBlocks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::block::ProducerId;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::block::ProducerId;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     #[test]
     fn an_answer_has_a_gap_as_long_as_a_block_in_its_range_is_lacking() {

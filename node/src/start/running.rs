@@ -28,7 +28,7 @@ use crate::upkeep::{BackgroundTasks, JobContexts, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
-use tidemark_model::data::shard::{ScratchPool, ShardRules};
+use tidemark_model::data::frames::shard::{ScratchPool, ShardRules};
 use tidemark_refused::CopyTask;
 use tidemark_refused::Keeper;
 use tidemark_server::log_throttle::LogThrottle;

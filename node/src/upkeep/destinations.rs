@@ -10,7 +10,7 @@ use crate::replication::routing::ShardRouting;
 use std::sync::Arc;
 use tidemark_history::export::{Destination, Exporter, ExporterParts, Observer, Step};
 use tidemark_history::store::paths::BucketSegment;
-use tidemark_model::data::sharding::{ShardCount, page_hash};
+use tidemark_model::data::blocks::sharding::{ShardCount, page_hash};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

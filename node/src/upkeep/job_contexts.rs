@@ -10,7 +10,7 @@ use tidemark_history::jobs::merge::{BYTES_PER_EVENT, Schedule};
 use tidemark_history::jobs::{JobContext, JobSettings};
 use tidemark_history::rules::StoreRules;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tidemark_server::work::budget::Budget;
 

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::reader::ShardSet;
-use tidemark_model::data::frame::ClosedTable;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::ClosedTable;
 use tidemark_model::data::time::{BucketStart, Clock};
 use tokio_util::sync::CancellationToken;
 

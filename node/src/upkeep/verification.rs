@@ -13,7 +13,7 @@ use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::{Verifier, VerifyError, VerifyReport};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

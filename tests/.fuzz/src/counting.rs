@@ -1,14 +1,14 @@
 //! Processes blocks and batches of rows as a node does, without I/O.
 
 use std::sync::{Arc, LazyLock};
-use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::split::{SplitBatch, SplitRules, split, split_encoded};
+use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::shard::{Shard, ShardRules};
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::split::{SplitBatch, SplitRules, split, split_encoded};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;

@@ -6,7 +6,7 @@ use libfuzzer_sys::fuzz_target;
 use prost::Message as _;
 use tidemark_fuzz::{counting, frames};
 use tidemark_journal::fuzzing;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::v1;
 
 const SALT: u32 = 0x5A17_5A17;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use std::ops::Range;
 use tidemark_history::format::scan::{Footer, Selection};
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

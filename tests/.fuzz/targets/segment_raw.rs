@@ -5,7 +5,7 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_history::retention::Retention;
 use tidemark_history::store::retry::SplitMix64;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::NodeConfig;
 use tidemark_node::clock::SystemClock;

@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 use std::process::Stdio;
 use std::time::Duration;
 use tidemark_loadgen::load::search::RateSearch;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_tests::clusters::benchmark::{Cluster, cpu_seconds};
 use tidemark_tests::clusters::processes::{Process, free_port, program};
 use tidemark_tests::http::until_ready;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
 use tidemark_journal::{Disk, Journal, JournalConfig, ManualDriver, OpenError, Recovered};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tidemark_server::net::datagrams::Datagrams;
 use tidemark_server::net::link::Connect;

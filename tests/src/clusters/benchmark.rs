@@ -8,7 +8,7 @@ use std::path::Path;
 use tempfile::TempDir;
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_history::store::retry::SplitMix64;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;

@@ -19,8 +19,8 @@ use tidemark_membership::{
 };
 use tidemark_model::cluster::member::{MemberState, NodeId, Role, View};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
 use tidemark_server::net::link::Dialer;

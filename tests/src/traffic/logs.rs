@@ -12,16 +12,16 @@ use tidemark_client::QueryClient;
 use tidemark_logs::log::{LogEvent, LogFormat, ParseOptions, parse_line};
 use tidemark_logs::reader::LogReader;
 use tidemark_logs::replay::{ReplayOptions, ReplayReport, Speed, replay};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::canonical::{self, KeepParams};
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::web::canonical::{self, KeepParams};
 use tidemark_proto::v1;
 
 /// Largest accepted age of events. The logs are years old.
 pub const ACCEPT_LATE: Duration = Duration::from_secs(50 * 366 * 86_400);
 
 /// Largest number of visitors that is counted exactly.
-const EXACT_MAX: u64 = tidemark_model::data::measure::unique::EXACT_MAX as u64;
+const EXACT_MAX: u64 = tidemark_model::data::frames::measure::unique::EXACT_MAX as u64;
 
 /// Log with its expected answers.
 #[derive(Clone, Debug)]

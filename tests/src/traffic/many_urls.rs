@@ -8,15 +8,15 @@ use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::dictionary::hash_text;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::rows::{FactsRow, SegmentRows};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId, page_hash};
+use tidemark_model::data::frames::dictionary::hash_text;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::rows::{FactsRow, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId, page_hash};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime};
 use tidemark_proto::v1;
 
@@ -123,6 +123,7 @@ impl ManyUrls {
             let of_shard =
                 |shard: ShardId| v1::ShardCoverage { shard: shard.get(), coverage: Some(coverage.to_wire()) };
             let message = v1::Commit {
+                format: tidemark_history::format::STORE_FORMAT,
                 bucket_start_s: start.as_unix_seconds(),
                 shard_count: shards.get(),
                 writer: "writer".to_owned(),

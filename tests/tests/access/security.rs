@@ -389,11 +389,11 @@ async fn a_token_for_one_site_neither_counts_nor_sees_another() {
 
 /// Returns a block with one event of this site.
 fn block_of(site: &str, producer: &bytes::Bytes) -> v1::Block {
-    use tidemark_model::data::canonical::KeepParams;
-    use tidemark_model::data::event::TimeRules;
-    use tidemark_model::data::sharding::ShardCount;
-    use tidemark_model::data::split::{SplitRules, split};
+    use tidemark_model::data::blocks::sharding::ShardCount;
+    use tidemark_model::data::blocks::split::{SplitRules, split};
+    use tidemark_model::data::events::event::TimeRules;
     use tidemark_model::data::time::Clock as _;
+    use tidemark_model::data::web::canonical::KeepParams;
     use tidemark_node::clock::SystemClock;
     let now = SystemClock.now();
     let events = vec![v1::Event {

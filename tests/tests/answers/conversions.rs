@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, EdgeParts, RunningEdge, Sites};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock as _;
 use tidemark_server::net::{link::Dialer, port::Port};

@@ -5,7 +5,7 @@ use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_f
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig, QueryClient};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::Cluster;

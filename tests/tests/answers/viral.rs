@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_coordinator::CoordinatorConfig;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tidemark_logs::import::{ImportOptions, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_logs::replay::{ReplayOptions, Speed, replay};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 
 const SITE: &str = "visits.example";

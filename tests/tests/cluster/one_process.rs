@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};

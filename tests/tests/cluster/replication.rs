@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tidemark_client::{Producer, ProducerConfig};
 use tidemark_model::cluster::member::{MemberState, View};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;

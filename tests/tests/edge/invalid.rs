@@ -3,7 +3,7 @@
 use super::rig::{NOW, TestEdge, code};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use tidemark_model::data::event::{DEFAULT_ACCEPT_LATE, MAX_VALUE};
+use tidemark_model::data::events::event::{DEFAULT_ACCEPT_LATE, MAX_VALUE};
 use tidemark_model::data::time::EventTime;
 use tidemark_tests::http::Http;
 

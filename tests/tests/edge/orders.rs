@@ -6,7 +6,7 @@ use std::fs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::Sites;
-use tidemark_model::data::canonical::KeepParams;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::http::Http;

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, EdgeParts, PlaceDatabase, RunningEdge, Sites};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_server::net::link::Dialer;
 use tidemark_server::telemetry::Telemetry;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_client::Subscription;
 use tidemark_coordinator::answer_to_json;
-use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frames::dictionary::hash_text;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::Cluster;

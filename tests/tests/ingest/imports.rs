@@ -11,7 +11,7 @@ use std::time::Duration;
 use tidemark_client::Dialer;
 use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::traffic::history_support::{DAY, advance};

@@ -11,7 +11,7 @@ use tidemark_loadgen::load::schedule::{Schedule, Shape};
 use tidemark_loadgen::load::stats::LoadStats;
 use tidemark_loadgen::traffic::profile::{Profile, Viral};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::clusters::in_process::Cluster;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_destinations::DestinationConfig;
 use tidemark_edge::{Edge, EdgeConfig, EdgeMetrics, Sites};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::NodeConfig;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_history::store::Store;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::traffic::many_urls::{BUCKETS, ManyUrls, Numbers, SITE};

@@ -11,7 +11,7 @@ use reqwest::header::{CONTENT_SECURITY_POLICY, HeaderMap, HeaderValue, LOCATION,
 use serde::Deserialize;
 use std::time::Duration;
 use tidemark_coordinator::check::{Finding, Severity, advise_adding_origin, advise_adding_site};
-use tidemark_model::data::canonical::is_host_of;
+use tidemark_model::data::web::canonical::is_host_of;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REDIRECTS: usize = 5;

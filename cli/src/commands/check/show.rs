@@ -4,7 +4,7 @@ use crate::show::grid::{Align, Grid, clean};
 use std::collections::BTreeSet;
 use tidemark_coordinator::check::{EventRow, Outcome, PageRow, Report, Severity, Verdict};
 use tidemark_coordinator::{isolated, readable_url};
-use tidemark_model::data::list;
+use tidemark_model::data::events::list;
 
 /// Events that one report prints at most, so that the lines of a busy site stay readable.
 const EVENTS_AT_A_TIME: usize = 8;

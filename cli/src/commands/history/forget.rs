@@ -10,7 +10,7 @@ use tidemark_history::erasures;
 use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest, UNCOMMITTED};
 use tidemark_history::store::Store;
-use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::events::event::visitor_hash;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;

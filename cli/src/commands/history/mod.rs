@@ -30,8 +30,8 @@ use tidemark_history::store::Store;
 use tidemark_history::store::known_store::read_known_store;
 use tidemark_history::store::probe::{check_cluster, store_facts, stored_shards};
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 

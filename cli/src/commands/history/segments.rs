@@ -19,7 +19,7 @@ use tidemark_history::format::table::is_table;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;

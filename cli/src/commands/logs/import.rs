@@ -17,7 +17,7 @@ use tidemark_logs::import::{
     AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import,
 };
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_model::data::visits::PAUSE;
+use tidemark_model::data::web::visits::PAUSE;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;

@@ -16,7 +16,7 @@ use tidemark_client::{ClientError, Dialer, open};
 use tidemark_logs::log::ParseOptions;
 use tidemark_logs::replay::{ReplayOptions, ReplayReport, Speed, replay_lines, shift_lines_to_end_now};
 use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_model::data::visitor::salt_of_key;
+use tidemark_model::data::web::visitor::salt_of_key;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::{self, Cause, Reason};

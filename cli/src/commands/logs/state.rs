@@ -9,7 +9,7 @@ use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use tidemark_logs::import::folders_of_site;
-use tidemark_model::data::visitor::{Salt, salt_of_key};
+use tidemark_model::data::web::visitor::{Salt, salt_of_key};
 
 /// Returns the folder for persistent state.
 ///

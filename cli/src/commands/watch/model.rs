@@ -2,7 +2,7 @@
 
 use crate::commands::query::condition;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_model::data::list::ListDimension;
+use tidemark_model::data::events::list::ListDimension;
 use tidemark_model::data::schema::{ACTIVE, READING, Schema};
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::stories::fields::FactField;

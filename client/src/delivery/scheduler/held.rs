@@ -7,7 +7,7 @@ use crate::delivery::block::BlockKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::site_events::SiteEvents;
+use tidemark_model::data::blocks::site_events::SiteEvents;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 

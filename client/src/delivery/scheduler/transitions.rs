@@ -8,7 +8,7 @@ use crate::producer::ticket::DeliveryError;
 use rand::RngExt as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::order::order_hash;
+use tidemark_model::data::blocks::order::order_hash;
 use tidemark_proto::v1::RefusalReason;
 use tokio::time::Instant;
 

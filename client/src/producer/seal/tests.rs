@@ -6,11 +6,11 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::block::{DecodedBlock, MAX_BLOCK_COLUMNS};
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::{MAX_VALUE, TimeRules};
+use tidemark_model::data::blocks::block::{DecodedBlock, MAX_BLOCK_COLUMNS};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::events::event::{MAX_VALUE, TimeRules};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::web::canonical::KeepParams;
 use v1::event::{DimensionsEntry, ValuesEntry};
 
 const NOW_MS: i64 = 1_773_144_000_000;

@@ -9,9 +9,9 @@ mod slots;
 use crate::disk::FileNumber;
 use slots::Slots;
 use std::collections::BTreeMap;
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Live block of a journal.

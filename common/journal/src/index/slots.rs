@@ -7,8 +7,8 @@ use crate::disk::FileNumber;
 use foldhash::fast::RandomState;
 use slab::Slab;
 use std::collections::HashMap;
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::sharding::ShardId;
 
 /// Part that the blocks of a producer share within 4 GiB of a file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -89,7 +89,7 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     #[test]
     fn blocks_keep_offsets_beyond_four_gibibytes_and_leave_nothing_behind() {

@@ -8,7 +8,7 @@ use crate::error::ReadError;
 use crate::index::Entry;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

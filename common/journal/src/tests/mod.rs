@@ -11,9 +11,9 @@ use crate::{AppendCallback, AppendError, Journal, JournalConfig, Progress, Recov
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use tidemark_proto::v1;
 

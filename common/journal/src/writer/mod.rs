@@ -25,7 +25,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tidemark_model::data::block::BlockId;
+use tidemark_model::data::blocks::block::BlockId;
 use tidemark_model::data::time::BucketStart;
 
 /// Approximate size of one write call.

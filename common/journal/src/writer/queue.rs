@@ -10,8 +10,8 @@ use foldhash::fast::RandomState;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, Instant};
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -201,7 +201,7 @@ impl ConfigHandshake {
 mod tests {
     use super::*;
     use crate::cluster_config::tests::{config, with_measures};
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     fn id(name: &str) -> NodeId {
         NodeId::new(name).unwrap()

@@ -15,8 +15,8 @@ use tidemark_membership::{
 };
 use tidemark_model::cluster::member::{Member, NodeId, Role, View};
 use tidemark_model::cluster::placement::Replication;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_server::net::datagrams::Datagrams;
 use tokio::sync::mpsc;

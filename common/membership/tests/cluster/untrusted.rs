@@ -4,7 +4,7 @@ use crate::net::{Cluster, FINE, Start, address, node, pass};
 use bytes::Bytes;
 use std::time::Duration;
 use tidemark_membership::{ClusterKey, MembershipFailure, StartError};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 #[tokio::test(start_paused = true)]
 async fn a_member_with_another_key_never_joins_and_is_counted() {

@@ -14,10 +14,10 @@ use super::{
     has_steps, url_filter, with_range,
 };
 use crate::data::calendar::Timezone;
-use crate::data::canonical::{self, KeepParams};
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
+use crate::data::web::canonical::{self, KeepParams};
 use crate::data::web::story::date::Publication;
 use crate::pages::{Fact, PageFacts};
 use crate::query::stories::goal::has_goal;

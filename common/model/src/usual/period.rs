@@ -12,7 +12,7 @@ use super::{
     BUCKET, DAY, HOUR, Judgement, LONGEST_TOTAL, Mode, Reason, Verdict, WEEK, elapsed, floor, url_filter,
     with_range,
 };
-use crate::data::cardinality::OTHER;
+use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::query::stories::fields::PAGE_FIELDS;

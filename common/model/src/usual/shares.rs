@@ -7,7 +7,7 @@ use super::measures::JudgedMeasures;
 use super::rule::lumps::lump;
 use super::rule::{Observed, Scale, against_share};
 use super::{BUCKET, DAY, HOUR, Judgement, Mode, Reason, Verdict, floor, with_range};
-use crate::data::cardinality::OTHER;
+use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::Schema;
 use crate::data::time::EventTime;
 use crate::query::{MAX_LIMIT, Query};

@@ -19,7 +19,7 @@ use super::period::Period;
 use super::rule::lumps::lump;
 use super::rule::{Observed, Scale, median};
 use super::{BUCKET, EarlierWeeks, MIN_WEEKS, Part, Verdict, elapsed, with_range};
-use crate::data::cardinality::OTHER;
+use crate::data::frames::cardinality::OTHER;
 use crate::data::time::{EventTime, Granularity};
 use crate::data::web::visits::VISIT_ENTRY;
 use crate::query::condition::filter_by;

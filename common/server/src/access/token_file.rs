@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use tidemark_model::data::canonical;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical;
 
 /// Most tokens of a file.
 pub const MAX_TOKENS: usize = 100_000;

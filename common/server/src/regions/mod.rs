@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::region::{RegionName, RegionNameError, SiteBindings};
-use tidemark_model::data::canonical;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::web::canonical;
 
 const REGIONS: &str = "Regions (the same on all members)";
 /// Most regions. Each node follows all others.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{Member, MemberState, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;

@@ -3,7 +3,7 @@
 use ipnet::IpNet;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tidemark_model::data::visitor::parse_address;
+use tidemark_model::data::web::visitor::parse_address;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 

@@ -22,7 +22,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
-use tidemark_model::data::json::shortened;
+use tidemark_model::data::events::json::shortened;
 use tidemark_model::query::{Query, QueryError};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;

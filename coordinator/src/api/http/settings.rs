@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_model::owner::change::{self, Author, Refusal};
 use tidemark_model::owner::{self, Content, Role, includes, only_site};
 use tidemark_proto::v1;

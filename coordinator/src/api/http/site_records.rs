@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_model::owner::Role;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};

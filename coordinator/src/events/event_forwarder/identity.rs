@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::sharding::page_hash;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::page_hash;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;

@@ -13,8 +13,8 @@ use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::quota::fair_tables::FairTables;
-use tidemark_model::data::derived_id::DerivedId;
-use tidemark_model::data::post::recent::{PostHash, RecentPosts};
+use tidemark_model::data::blocks::derived_id::DerivedId;
+use tidemark_model::data::events::post::recent::{PostHash, RecentPosts};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Caller;
 
@@ -146,7 +146,7 @@ impl Drop for RunningPost<'_> {
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-    use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::blocks::block::ProducerId;
     use tidemark_model::data::time::EventTime;
 
     #[derive(Default)]

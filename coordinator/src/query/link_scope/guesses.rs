@@ -6,7 +6,7 @@
 use super::viewed::{LinkQuery, NAMES_PER_LOOKUP, gaps_in_history};
 use super::{AnswerError, OF_FEW_READERS, is_search};
 use std::collections::BTreeSet;
-use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::frames::cardinality::OTHER;
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::query::{Field, Predicate};
 use tidemark_proto::v1;

@@ -5,11 +5,11 @@
 use super::{AnswerError, is_search};
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
-use tidemark_model::data::cardinality::OTHER;
-use tidemark_model::data::enrich::{ERROR, PREFETCH, PREVIEW};
+use tidemark_model::data::frames::cardinality::OTHER;
 use tidemark_model::data::schema::{PREVIOUS_URL, Schema};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::visits::VISIT_MS;
+use tidemark_model::data::web::enrich::{ERROR, PREFETCH, PREVIEW};
+use tidemark_model::data::web::visits::VISIT_MS;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::FactField;

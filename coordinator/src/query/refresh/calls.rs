@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::active::ACTIVE_INTERVAL;
+use tidemark_model::data::frames::active::ACTIVE_INTERVAL;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::{MAX_FOLLOWED_SITES, MAX_QUERIES_PER_CALL, v1};
 use tokio::sync::oneshot;

@@ -2,7 +2,7 @@ use super::*;
 use proptest::prelude::*;
 use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::SCHEMA_METADATA;
 use tonic::{Code, Status};
 

@@ -6,7 +6,7 @@ use crate::query::sites::list_sites;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::canonical;
+use tidemark_model::data::web::canonical;
 use tidemark_model::query::similar::similar;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;

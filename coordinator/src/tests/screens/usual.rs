@@ -10,12 +10,12 @@ use axum::http::Method;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::split::{SplitRules, split};
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::usual::ages::MAX_STORIES;
 use tidemark_proto::v1;
 

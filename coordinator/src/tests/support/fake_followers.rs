@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::shard::{Shard, ShardRules};
+use tidemark_model::data::frames::frame::Frame;
+use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{KeptPartial, Partial};

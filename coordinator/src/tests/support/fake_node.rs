@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::cluster::member::{Member, NodeId};
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::shard::{Shard, ShardRules};
-use tidemark_model::data::split::{SplitRules, split_encoded};
+use tidemark_model::data::blocks::split::{SplitRules, split_encoded};
+use tidemark_model::data::frames::frame::Frame;
+use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::{ScanContext, ScanResult, scan};
 use tidemark_model::query::{Query, StoredUrls};
@@ -169,7 +169,7 @@ impl FakeNode {
 }
 
 impl FakeNodeState {
-    fn apply(&self, block: &v1::Block) -> tidemark_model::data::shard::ApplyOutcome {
+    fn apply(&self, block: &v1::Block) -> tidemark_model::data::frames::shard::ApplyOutcome {
         let applied = self.shards.lock()[block.shard as usize].apply(block).unwrap();
         self.followers.lock().blocks.push(block.clone());
         let _ = self.changes.send(());

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_model::cluster::member::View;
 use tidemark_model::cluster::placement::{Placement, Replication};
-use tidemark_model::data::shard::ShardRules;
+use tidemark_model::data::frames::shard::ShardRules;
 use tidemark_proto::v1;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;
 use tidemark_server::net::link::{AddressError, Connect, Link, LinkError};

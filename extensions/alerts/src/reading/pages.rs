@@ -5,8 +5,8 @@
 use crate::delivery::message::printable;
 use reqwest::Url;
 use std::collections::HashMap;
-use tidemark_model::data::canonical::is_host_of;
-use tidemark_model::data::cardinality::OTHER;
+use tidemark_model::data::frames::cardinality::OTHER;
+use tidemark_model::data::web::canonical::is_host_of;
 
 /// Dimension with the headline that a reader saw.
 pub(crate) const TITLE: &str = "title";

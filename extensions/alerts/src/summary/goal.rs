@@ -11,7 +11,7 @@ use crate::reading::views::ReadError;
 use serde_json::{Value, json};
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::visits::{VISIT_ENTRY, VISIT_STORY};
+use tidemark_model::data::web::visits::{VISIT_ENTRY, VISIT_STORY};
 use tidemark_model::query::condition::filter_by;
 use tidemark_model::usual::USUAL;
 use tidemark_proto::v1;

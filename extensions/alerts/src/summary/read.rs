@@ -15,7 +15,7 @@ use futures::future::join_all;
 use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
 use tidemark_model::data::calendar::ALL_SITES;
-use tidemark_model::data::visits::VISIT_SOURCE;
+use tidemark_model::data::web::visits::VISIT_SOURCE;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::condition::filter_by;
 use tidemark_model::usual::{Part, STORY_COLUMNS, USUAL, Verdict};

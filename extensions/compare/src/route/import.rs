@@ -9,7 +9,7 @@ use axum::http::Uri;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::owner::Role;
 use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::request_body::RequestBody;

@@ -11,11 +11,11 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use serde_json::value::RawValue;
-use tidemark_model::data::block::{MAX_BLOCK_EVENTS, ProducerId};
-use tidemark_model::data::event::MAX_AHEAD;
-use tidemark_model::data::json;
-use tidemark_model::data::post::{JsonEvent, JsonPost};
-use tidemark_model::data::sender_clock::SenderClock;
+use tidemark_model::data::blocks::block::{MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::events::event::MAX_AHEAD;
+use tidemark_model::data::events::json;
+use tidemark_model::data::events::post::{JsonEvent, JsonPost};
+use tidemark_model::data::events::sender_clock::SenderClock;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::MAX_BATCH_BYTES;
 

@@ -20,8 +20,8 @@ use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 

@@ -4,8 +4,8 @@ use crate::destination::SendError;
 use reqwest::header::{HeaderMap, RETRY_AFTER};
 use reqwest::{Certificate, ClientBuilder, RequestBuilder, Response, StatusCode};
 use std::time::Duration;
+use tidemark_model::data::events::timestamp::parse_unix_ms;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::timestamp::parse_unix_ms;
 
 /// Time limit of a call. Services need time to store a batch.
 const TIMEOUT: Duration = Duration::from_secs(30);

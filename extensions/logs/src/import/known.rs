@@ -13,7 +13,7 @@ use std::io;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use tidemark_model::data::canonical::is_same_site;
+use tidemark_model::data::web::canonical::is_same_site;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 const FORMAT: u32 = 1;

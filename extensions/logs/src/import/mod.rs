@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{ClientError, ProducerConfig, Totals};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::RefusalReason;
 use tidemark_server::net::link::Connect;

@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::fmt;
-use tidemark_model::data::enrich::{self, LinkTags};
+use tidemark_model::data::web::enrich::{self, LinkTags};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Click, or heartbeat of the feed. Every field may be missing.

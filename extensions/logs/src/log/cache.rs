@@ -6,8 +6,8 @@ use super::client::Client;
 use super::{ParseOptions, web};
 use hashbrown::HashMap;
 use std::borrow::Cow;
-use tidemark_model::data::enrich::{AgentCache, LinkTags, UserAgent};
-use tidemark_model::data::visitor::client_number;
+use tidemark_model::data::web::enrich::{AgentCache, LinkTags, UserAgent};
+use tidemark_model::data::web::visitor::client_number;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Largest number of cached values of a kind. At this size the cache is cleared.

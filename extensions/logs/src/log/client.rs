@@ -1,7 +1,7 @@
 //! Client of a request: an address, or a host name if the server looks up names.
 
 use std::net::IpAddr;
-use tidemark_model::data::visitor::parse_address;
+use tidemark_model::data::web::visitor::parse_address;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Client<'a> {

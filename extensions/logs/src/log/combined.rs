@@ -9,7 +9,7 @@ use super::time::LineTime;
 use super::{LineFault, ParseOptions};
 use memchr::{memchr, memchr_iter, memchr2};
 use std::borrow::Cow;
-use tidemark_model::data::timestamp::{parse_common_log_ms, whole_number};
+use tidemark_model::data::events::timestamp::{parse_common_log_ms, whole_number};
 
 /// Time between the user and the request, without the day: `0` stands for a digit, `A` and `a` for letters, `+` for a sign.
 const TIME: &[u8] = b"/Aaa/0000:00:00:00 +0000]";

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use std::borrow::Cow;
 use std::net::IpAddr;
-use tidemark_model::data::visits;
+use tidemark_model::data::web::visits;
 use tidemark_proto::v1::{self, event};
 
 /// Request from a log line. Borrows from the line if possible.
@@ -17,7 +17,7 @@ pub struct LogEvent<'a> {
     pub host: Cow<'a, [u8]>,
     /// Path or absolute URL as the line has it, neither decoded nor normalized.
     pub url: Cow<'a, [u8]>,
-    /// `view` if a person looked at a page, otherwise [`OTHER_REQUEST`](tidemark_model::data::event::OTHER_REQUEST).
+    /// `view` if a person looked at a page, otherwise [`OTHER_REQUEST`](tidemark_model::data::events::event::OTHER_REQUEST).
     pub kind: &'static str,
     /// Hash of the visitor, never 0. Equal for lines with the same client address and user agent.
     pub visitor_hash: u64,

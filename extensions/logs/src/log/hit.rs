@@ -7,9 +7,9 @@ use super::web;
 use super::{LogEvent, ParseOptions};
 use memchr::memchr;
 use std::borrow::Cow;
-use tidemark_model::data::canonical::{self, KeepParams};
-use tidemark_model::data::enrich::{self, LinkTags, LoggedRequest, UserAgent};
 use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::data::web::canonical::{self, KeepParams};
+use tidemark_model::data::web::enrich::{self, LinkTags, LoggedRequest, UserAgent};
 
 /// Status of requests whose client left before the answer, as nginx writes it. Other servers write 000, -1 or nothing.
 const NO_ANSWER: u16 = 499;

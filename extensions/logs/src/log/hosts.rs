@@ -6,8 +6,8 @@
 
 use super::ParseOptions;
 use std::collections::BTreeMap;
-use tidemark_model::data::canonical::is_host_of;
 use tidemark_model::data::text::one_line;
+use tidemark_model::data::web::canonical::is_host_of;
 
 /// Largest number and length of hosts with a count of their own. Clients choose the host that they send.
 const MAX_HOSTS: usize = 1_000;

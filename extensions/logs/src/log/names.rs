@@ -9,8 +9,8 @@ use super::web;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::LazyLock;
-use tidemark_model::data::enrich::{PREFETCH_HEADERS, means_prefetch};
-use tidemark_model::data::timestamp::whole_number;
+use tidemark_model::data::events::timestamp::whole_number;
+use tidemark_model::data::web::enrich::{PREFETCH_HEADERS, means_prefetch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Field {

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 use tidemark_model::data::calendar::Timezone;
-use tidemark_model::data::enrich::Sources;
-use tidemark_model::data::visitor::{self, Salt};
+use tidemark_model::data::web::enrich::Sources;
+use tidemark_model::data::web::visitor::{self, Salt};
 use xxhash_rust::xxh3::Xxh3;
 
 /// Format of a log's lines.

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 use tidemark_model::data::calendar::Timezone;
+use tidemark_model::data::events::timestamp::parse_unix_ms;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::timestamp::parse_unix_ms;
 
 /// Time as a line has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use super::{LogEvent, ParseOptions};
 use regex::bytes::Regex;
 use std::borrow::Cow;
-use tidemark_model::data::enrich::{LinkTags, UserAgent};
-use tidemark_model::data::visits::VISIT_TAGS;
+use tidemark_model::data::web::enrich::{LinkTags, UserAgent};
+use tidemark_model::data::web::visits::VISIT_TAGS;
 
 pub(super) fn constant_pattern(pattern: &str) -> Regex {
     match Regex::new(pattern) {

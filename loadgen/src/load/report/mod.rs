@@ -31,7 +31,7 @@ mod tests {
     use crate::load::schedule::{Schedule, Shape};
     use crate::load::stats::Timeline;
     use crate::traffic::profile::Profile;
-    use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::blocks::block::ProducerId;
 
     /// Returns a run of one second with a failure of each kind.
     fn failed() -> RunReport {

@@ -6,9 +6,9 @@ use super::readers::{INTERNAL_LINK, Person, agent_dimensions};
 use super::{Action, Hit, Newspaper, VisitStep};
 use crate::traffic::audience::Reader;
 use crate::traffic::{dimension, value};
-use tidemark_model::data::event::OTHER_REQUEST;
+use tidemark_model::data::events::event::OTHER_REQUEST;
 use tidemark_model::data::schema::{DEPTH_MARKS, LINK_URL, PREVIOUS_URL};
-use tidemark_model::data::visits::{
+use tidemark_model::data::web::visits::{
     RECENT_STORY, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_START, VISIT_STORY,
     VISIT_VIEW,
 };

@@ -10,7 +10,7 @@ use crate::traffic::text;
 use rand::RngExt as _;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::list;
+use tidemark_model::data::events::list;
 use tidemark_model::data::time::EventTime;
 
 /// Age of the edition at the present. The dashboard's last 20 minutes then have one order, and the hour before them has another.

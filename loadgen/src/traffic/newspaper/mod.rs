@@ -28,8 +28,8 @@ use rhythm::Rhythm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stories::Stories;
-use tidemark_model::data::enrich::{self, UserAgent};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::enrich::{self, UserAgent};
 use tidemark_proto::v1;
 use visit::Decisions;
 

@@ -6,7 +6,7 @@ use crate::traffic::random::{Random, pick};
 use bytes::Bytes;
 use jiff::Timestamp;
 use rand::RngExt as _;
-use tidemark_model::data::list::ListDimension;
+use tidemark_model::data::events::list::ListDimension;
 use tidemark_proto::v1::event::DimensionsEntry;
 
 pub(in crate::traffic) struct Page {

@@ -7,8 +7,8 @@ use crate::traffic::audience::{Agent, Audience, AudienceProfile, Reader};
 use crate::traffic::dimension;
 use crate::traffic::random::{Random, by_weight, fraction, hash};
 use rand::RngExt as _;
-use tidemark_model::data::enrich::{self, LinkTags, UserAgent};
-use tidemark_model::data::visits::{LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
+use tidemark_model::data::web::enrich::{self, LinkTags, UserAgent};
+use tidemark_model::data::web::visits::{LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
 use tidemark_proto::v1::event::DimensionsEntry;
 
 /// Position of the site's own pages among the links of the audience.

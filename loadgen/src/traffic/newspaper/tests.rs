@@ -4,9 +4,9 @@ use super::profile::{DAY_MS, HOUR_MS};
 use super::*;
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
-use tidemark_model::data::list::SEPARATOR;
+use tidemark_model::data::events::list::SEPARATOR;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::data::visits::{
+use tidemark_model::data::web::visits::{
     self, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_SOURCE, VISIT_START, VISIT_STORY, VisitTracker,
 };
 use tidemark_model::usual::sample::{Sample, Story};

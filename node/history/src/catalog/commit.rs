@@ -12,11 +12,11 @@ use crate::store::{CreateOutcome, Store, StoreError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 /// Number of sites up to which a record lists them.

@@ -2,7 +2,7 @@
 
 use crate::day::DayStart;
 use crate::format::record::RecordFault;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Object that history needs and that is absent, unreadable or wrong.

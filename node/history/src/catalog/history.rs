@@ -15,8 +15,8 @@ use crate::day::DayStart;
 use crate::store::paths::ObjectPath;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

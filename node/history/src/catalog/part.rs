@@ -9,8 +9,8 @@ use crate::format::table::FlushId;
 use crate::store::paths::{BucketSegment, ObjectPath};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::HashMap;
-use tidemark_model::data::event_table::TableBlock;
+use tidemark_model::data::blocks::event_table::TableBlock;
 use tidemark_proto::v1;
 
 const REJECTED_KEY: &str = "tidemark.rejected";

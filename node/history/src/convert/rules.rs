@@ -8,8 +8,8 @@ use crate::rules::{PREFIX, RulesMessage, StoreRules};
 use crate::store::Store;
 use bytes::Bytes;
 use std::sync::Arc;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 
 /// Returns rules with the schema and the time zones of the newest stored day, for a store without recorded rules. Keeps what

@@ -3,9 +3,9 @@
 //! Invariant: every part decodes; `new` has decoded each once.
 
 use prost::Message as _;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 
 /// Coverage by shard. Decoded coverage would take several times the memory, and few shards are ever read.
@@ -97,7 +97,7 @@ fn unpack(packed: &[u8]) -> Coverage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::blocks::block::ProducerId;
 
     fn part(shard: u32, seqs: std::ops::Range<u64>) -> v1::ShardCoverage {
         let mut coverage = Coverage::default();

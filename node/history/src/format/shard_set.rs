@@ -2,7 +2,7 @@
 //!
 //! Invariant: equal sets have equal representations: the last word is never zero.
 
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 
 /// Set of shards. A word holds 64 of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use std::collections::BTreeSet;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     fn set(numbers: &BTreeSet<u32>) -> ShardSet {
         let shards = ShardCount::new(ShardCount::MAX).unwrap();

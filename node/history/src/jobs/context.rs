@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use xxhash_rust::xxh3::xxh3_64;
 

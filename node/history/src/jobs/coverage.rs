@@ -9,8 +9,8 @@ use super::steps::day::{CoverageByBucket, encode_coverage};
 use crate::catalog::DayRecord;
 use crate::reader::archive::ArchiveReader;
 use crate::store::Store;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 /// Writes the coverage that a record names again. Reads all raw events of the day, one table at a time. Writes nothing if they have expired, or
 /// do not give the same bytes.

@@ -19,8 +19,8 @@ use crate::store::paths::{DaySegment, ObjectPath};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_model::data::canonical::is_same_site;
-use tidemark_model::data::frame::SiteFacts;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1;
 use tidemark_server::work;
 

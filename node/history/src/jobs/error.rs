@@ -7,7 +7,7 @@ use crate::format::{SegmentError, WriteError};
 use crate::jobs::files::ObjectError;
 use crate::store::StoreError;
 use crate::store::retry::RetryError;
-use tidemark_model::data::block::BlockError;
+use tidemark_model::data::blocks::block::BlockError;
 use tidemark_model::data::time::BucketStart;
 
 /// Failed job. Each of its replacements has taken effect completely or not at all.

@@ -11,9 +11,9 @@ use crate::store::retry::RetryPolicy;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use tidemark_model::data::frame::{Frame, SiteFacts};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -10,11 +10,11 @@ use crate::jobs::files::segment_store::SegmentStore;
 use crate::store::Store;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
-use tidemark_model::data::canonical::site_name;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::rows::SegmentRows;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 /// Segments read at once.

@@ -13,7 +13,7 @@ use futures::FutureExt as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_proto::v1;
 
 /// Size of the columns for a recount from which it pays to fetch the stored facts first. Each of these columns can take a request, too.

@@ -3,8 +3,8 @@
 use super::shard_filter::RowShardFilter;
 use crate::format::scan::digest::Digest;
 use crate::format::scan::{Selection, UrlList};
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::schema::Measure;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Rows and columns that a query needs of a segment.

@@ -2,7 +2,7 @@
 
 use crate::format::ShardSet;
 use std::collections::BTreeMap;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Rows that history answers for: those of some shards, except for buckets that memory answers for.

@@ -7,7 +7,7 @@
 use crate::store::probe::{ClusterError, ProbeError, check_cluster, join_cluster, probe};
 use crate::store::retry::Retryable;
 use crate::store::{OpenError, Store, StoreError, StoreIdentity};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 /// Store that a member cannot use, or cannot use yet.
 #[derive(Debug, thiserror::Error)]

@@ -7,7 +7,7 @@ use crate::store::retry::Retryable;
 use crate::store::{CreateOutcome, Store, StoreError, StoreIdentity};
 use bytes::Bytes;
 use futures::future::try_join_all;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 /// Number of writers that create the same object at once. In a store without atomic creation several of them win, though
 /// not every time.

@@ -323,7 +323,7 @@ mod tests {
     use crate::transfer::relocation::move_store;
     use object_store::memory::InMemory;
     use std::sync::Arc;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     struct FixedClock(EventTime);
 

@@ -9,7 +9,7 @@ use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::{EncodedSegment, SegmentError};
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

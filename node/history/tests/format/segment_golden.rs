@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use tidemark_history::format::scan::Selection;
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_proto::v1::{self, Reason};
 
 fn golden_path(name: &str) -> PathBuf {

@@ -13,14 +13,14 @@ use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::rows::{FramePart, SegmentRows};
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::blocks::split::{SplitRules, split};
+use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
+use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::shard::{Shard, ShardRules};
-use tidemark_model::data::split::{SplitRules, split};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::v1;
 
 /// Formats several row groups: rows in the order of the groups, facts sorted over all groups.

@@ -16,9 +16,9 @@ use tidemark_history::jobs::receipts::receipts;
 use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::reader::archive::ArchiveReader;
 use tidemark_history::retention::Retention;
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::event::visitor_hash;
-use tidemark_model::data::rows::{FramePart, SegmentRows};
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::events::event::visitor_hash;
+use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -9,8 +9,8 @@ use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
 use tidemark_history::reader::raw::read_raw;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::events::event::visitor_hash;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
 

@@ -10,7 +10,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
 use tidemark_history::retention::Retention;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
 const ZONES: [&str; 6] =

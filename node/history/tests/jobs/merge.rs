@@ -17,7 +17,7 @@ use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frames::dictionary::hash_text;
 use tidemark_model::data::time::Clock as _;
 use tidemark_proto::v1;
 use tokio::sync::Notify;

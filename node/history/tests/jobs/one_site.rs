@@ -12,7 +12,7 @@ use tidemark_history::jobs::verify::{Verifier, VerifyReport};
 use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::{Action, Faults};
-use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frames::dictionary::hash_text;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
 

@@ -16,7 +16,7 @@ use tidemark_history::retention::Retention;
 use tidemark_history::rules::{LossKind, StoreRules, losses, losses_without_record};
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
-use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::events::event::visitor_hash;
 use tidemark_model::data::time::{BucketStart, Clock as _};
 use tidemark_proto::v1;
 

@@ -4,8 +4,8 @@
 use crate::world::{Flush, TestEvent, World, bucket, day, days, events};
 use tidemark_history::jobs;
 use tidemark_history::jobs::verify::{ComparedPart, DifferenceKind, VerifyReport};
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::SegmentRows;
 
 #[track_caller]
 fn assert_equal(report: &VerifyReport) {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tidemark_history::export::stored_flushes;
 use tidemark_history::jobs;
 use tidemark_history::reader::{Reader, ScanRequest, ShardFilter, ShardSet};
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_proto::v1;
 
 const SITE: &str = "site1.com";

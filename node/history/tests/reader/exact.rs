@@ -6,11 +6,11 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::reader::{Reader, ScanRequest, ShardFilter, ShardSet};
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::{FramePart, SegmentRows};
+use tidemark_model::data::blocks::sharding::{ShardCount, page_hash};
+use tidemark_model::data::frames::frame::Frame;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, page_hash};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 
 /// Copies the rows at these positions.

@@ -13,9 +13,9 @@ use tidemark_history::reader::{Reader, ReaderConfig, ScanRequest, ShardFilter};
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
 use tidemark_history::store::retry::{Backoff, RetryPolicy};
-use tidemark_model::data::rows::{FramePart, SegmentRows};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

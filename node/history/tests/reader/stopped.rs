@@ -8,8 +8,8 @@ use tidemark_history::reader::{ReadBudget, ReadError, Reader};
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::Faults;
 use tidemark_model::data::allowance::{Allowance, Limiter, Stopped};
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_server::work::lanes::FairPool;
 
 /// Stops the work after some calls.

@@ -194,7 +194,7 @@ async fn a_commit_that_makes_no_sense_is_an_error_that_names_the_segment() {
 async fn a_segment_of_another_cluster_is_refused() {
     let made = small(&path(1));
     let (_, store) = store_of(&[&made]).await;
-    let shards = tidemark_model::data::sharding::ShardCount::new(8).unwrap();
+    let shards = tidemark_model::data::blocks::sharding::ShardCount::new(8).unwrap();
     let reader = Reader::open(store, config(shards)).await;
     let error = reader.frames(&made.segment, &all(), &keep_all(shards)).await.unwrap_err().to_string();
     assert!(error.contains("4 shards, and this one has 8"), "{error}");

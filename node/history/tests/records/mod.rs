@@ -6,9 +6,9 @@ use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_history::day::DayStart;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

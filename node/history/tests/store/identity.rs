@@ -17,7 +17,7 @@ use tidemark_history::store::join::{JoinError, join};
 use tidemark_history::store::probe::check_cluster;
 use tidemark_history::store::retry::Retryable as _;
 use tidemark_history::store::{CreateOutcome, Operation, Store, StoreError, StoreIdentity, StoreLocation};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 const SHARDS: ShardCount = ShardCount::DEFAULT;
 

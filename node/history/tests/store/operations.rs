@@ -18,7 +18,7 @@ use tidemark_history::store::faults::{Action, Faults, FaultyStore};
 use tidemark_history::store::probe::{ClusterError, ProbeError, join_cluster, probe};
 use tidemark_history::store::retry::{Backoff, RetryPolicy, Retryable as _, retry};
 use tidemark_history::store::{CreateOutcome, Operation, Store, StoreError, StoreLocation};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 fn memory() -> Store {
     Store::open(&StoreLocation::Memory).unwrap()

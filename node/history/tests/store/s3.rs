@@ -10,7 +10,7 @@ use tidemark_history::store::probe::{join_cluster, probe};
 use tidemark_history::store::retry::{Backoff, RetryPolicy, retry};
 use tidemark_history::store::s3_server::S3Server;
 use tidemark_history::store::{CreateOutcome, Store, StoreError, StoreLocation};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tokio::task::JoinSet;
 
 fn s3() -> S3Server {

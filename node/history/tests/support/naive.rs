@@ -4,11 +4,11 @@
 use super::{TestEvent, bucket};
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::day::DayStart;
-use tidemark_model::data::event::visitor_hash;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::events::event::visitor_hash;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::time::{BucketStart, EventTime};
 

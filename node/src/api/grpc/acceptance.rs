@@ -5,8 +5,8 @@ use crate::committed::history::HistoryError;
 use futures::future::try_join_all;
 use std::sync::Arc;
 use tidemark_history::regions::parts::CoverageByShard;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::v1;
 use tonic::{Request, Response, Status};
 

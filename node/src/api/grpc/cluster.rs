@@ -12,7 +12,7 @@ use futures::future::join_all;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 use tonic::{Request, Response, Status, Streaming};
 

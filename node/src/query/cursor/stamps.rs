@@ -11,7 +11,7 @@ use crate::shard::ShardReader;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_history::catalog::History;
-use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::time::EventTime;
 
 /// A record or a bucket, with the times of its events.

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::frame::{Frame, FramePosition};
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::{Frame, FramePosition};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_server::work::cache::Cache;
 use tokio::time::Instant;
@@ -190,7 +190,7 @@ impl QueryExecutor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     /// Offers a shard with this many buckets. Returns the number that the snapshot has.
     fn offer(list: &mut KeptList, number: u64, buckets: usize) -> usize {

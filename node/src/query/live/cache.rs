@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_server::work::budget::{Budget, OverBudget, Reservation, Share};

@@ -24,7 +24,7 @@ use cache::LockedEntry;
 use kept::KeptQuery;
 use refill::Refill;
 use std::sync::Arc;
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::frames::frame::Frame;
 
 /// Size of the rows that take about as long to handle as one new event.
 const BYTES_PER_EVENT: usize = 16;

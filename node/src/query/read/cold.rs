@@ -12,7 +12,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::format::cold::{ColdRequest, ColdRows, Purpose};
 use tidemark_history::reader::{ReadError, ShardSet};
 use tidemark_model::data::allowance::Stopped;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::query::partial::Partial;
 use tidemark_model::query::scan::ScanResult;
 use tidemark_proto::v1;

@@ -5,9 +5,9 @@ use super::{EventFinder, read_block};
 use crate::query::QueryRefused;
 use crate::query::job::Job;
 use std::sync::Arc;
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::sharding::ShardId;
-use tidemark_model::data::slice::BlockPart;
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::query::event_search::{EventSearch, NewestEvents};
 use tidemark_proto::v1;
 

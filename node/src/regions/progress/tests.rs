@@ -1,5 +1,5 @@
 use super::*;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 
 const LAG: Duration = Duration::from_secs(5);
 const DAY: Duration = Duration::from_secs(86_400);

@@ -116,7 +116,10 @@ impl AntiEntropy {
     }
 
     /// Drops shards from memory that this node no longer owns, once their owners have all blocks.
-    fn release_shards(&self, holds: &std::collections::BTreeSet<tidemark_model::data::sharding::ShardId>) {
+    fn release_shards(
+        &self,
+        holds: &std::collections::BTreeSet<tidemark_model::data::blocks::sharding::ShardId>,
+    ) {
         let ownership = self.ownership();
         let mut released = self.released.lock();
         for shard in self.shards.shards() {

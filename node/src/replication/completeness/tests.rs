@@ -4,9 +4,9 @@ use tidemark_model::cluster::acceptance::AcceptanceRules;
 use tidemark_model::cluster::member::{Incarnation, Member, MemberState, View};
 use tidemark_model::cluster::ownership::Ownership;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::query::Query;
 
 const HOUR: Duration = Duration::from_secs(3600);

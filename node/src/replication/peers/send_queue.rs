@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_proto::MAX_BATCH_BYTES;
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;

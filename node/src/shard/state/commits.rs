@@ -15,9 +15,9 @@ use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::shard::rebuild::{RebuiltBucket, restore_block};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -7,9 +7,9 @@ use crate::shard::{ShardError, ShardResources};
 use std::collections::BTreeMap;
 use tidemark_history::day::DayStart;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
 type BySite = BTreeMap<(BucketStart, String), SiteFacts>;

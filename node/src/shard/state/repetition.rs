@@ -6,9 +6,9 @@
 use super::ShardState;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockId, DecodedBlock};
-use tidemark_model::data::shard::BlockOrigin;
-use tidemark_model::data::time_filter::is_timed_by_receiver;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock};
+use tidemark_model::data::blocks::time_filter::is_timed_by_receiver;
+use tidemark_model::data::frames::shard::BlockOrigin;
 use tidemark_proto::v1;
 
 /// Relation of a block to recent commits.

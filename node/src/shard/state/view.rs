@@ -8,9 +8,9 @@ use crate::shard::message::{ShardFrames, ShardView};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tidemark_history::day::DayStart;
-use tidemark_model::data::active;
-use tidemark_model::data::event::{GRACE, MAX_AHEAD};
-use tidemark_model::data::frame::Frame;
+use tidemark_model::data::events::event::{GRACE, MAX_AHEAD};
+use tidemark_model::data::frames::active;
+use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::scan::ranges_of;
 

@@ -7,7 +7,9 @@ use crate::shard::{AckCollector, IncomingBlock, ShardHandle, WriteTargets};
 use futures::future::join_all;
 use prost::Message as _;
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::{BlockGroup, BlockHead, BlockId, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS};
+use tidemark_model::data::blocks::block::{
+    BlockGroup, BlockHead, BlockId, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS,
+};
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;
 

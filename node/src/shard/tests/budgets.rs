@@ -3,7 +3,7 @@
 use super::test_cluster::{NOW_MS, PATIENCE, TestCluster, batch, event, pages};
 use crate::query::job::JobOwner;
 use std::time::Duration;
-use tidemark_model::data::list::SEPARATOR;
+use tidemark_model::data::events::list::SEPARATOR;
 use tidemark_model::query::partial::ASK_FOR_LESS;
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;

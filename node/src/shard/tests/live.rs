@@ -8,7 +8,7 @@ use std::time::Duration;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::{Action, FaultyStore};
 use tidemark_model::cluster::site_mask::SiteMask;
-use tidemark_model::data::dictionary::mix;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;

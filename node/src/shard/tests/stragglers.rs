@@ -5,7 +5,7 @@ use super::test_cluster::{NOW_MS, TestCluster, manual_merges, until};
 use crate::flush::Flusher;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::event::GRACE;
+use tidemark_model::data::events::event::GRACE;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 
 struct StoppedClock(EventTime);

@@ -15,7 +15,7 @@ use tidemark_history::store::StoreLocation;
 use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{Member, NodeId, View};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock, EventTime};
 use tidemark_proto::codec::FastCodec;
 use tidemark_proto::encoded::EncodedBatch;

@@ -16,7 +16,7 @@ use tidemark_history::rules::{
 };
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::Clock;
 use tidemark_server::work;
 use tokio::time::Instant;

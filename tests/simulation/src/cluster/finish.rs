@@ -15,7 +15,7 @@ use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::verify::Verifier;
 use tidemark_history::store::Store;
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::blocks::coverage::Coverage;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_proto::v1::cluster_client::ClusterClient;

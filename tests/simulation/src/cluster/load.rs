@@ -8,7 +8,7 @@ use futures::stream;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig, ProducerParts};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_proto::v1;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tokio::task::JoinSet;

@@ -13,9 +13,9 @@ use tidemark_membership::{
 };
 use tidemark_model::cluster::member::{NodeId, Role};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 use tidemark_node::{Node, NodeConfig, NodeMetrics};
 use tidemark_server::regions::RegionConfig;

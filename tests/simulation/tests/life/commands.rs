@@ -21,7 +21,7 @@ use tidemark_history::transfer::backup::Backups;
 use tidemark_history::transfer::relocation::move_store;
 use tidemark_history::transfer::{RetryingStore, TransferError};
 use tidemark_model::cluster::member::NodeId;
-use tidemark_model::data::event::visitor_hash;
+use tidemark_model::data::events::event::visitor_hash;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use tidemark_simulation::HostContext;
@@ -91,7 +91,6 @@ impl Life<'_> {
         let request = ForgetRequest {
             site: site.to_owned(),
             visitor: visitor_hash(visitor.as_bytes()),
-            schema: self.cluster.shared.schema(),
             dry_run: false,
         };
         self.cluster.run(|host| async move {

@@ -8,7 +8,7 @@ use crate::settings::keep_params;
 use crate::traffic::Event;
 use serde_json::{Value, json};
 use tidemark_client::{Producer, ProducerConfig, ProducerParts};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_proto::v1::{self, event};

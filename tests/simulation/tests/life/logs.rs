@@ -14,7 +14,7 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use tidemark_logs::import::{ImportOptions, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::{self, value::Kind};

@@ -15,7 +15,7 @@ use tidemark_membership::{
 };
 use tidemark_model::cluster::member::{MemberState, NodeId, Role};
 use tidemark_model::cluster::placement::Replication;
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_node::{Node, NodeConfig, NodeMetrics, NodeParts};
 use tidemark_server::access::Access;
 use tidemark_server::regions::RegionConfig;

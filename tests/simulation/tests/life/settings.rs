@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::retention::Retention;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::SiteCalendars;
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::web::canonical::KeepParams;
 
 const DIMENSIONS: [&str; 8] =
     ["tag", "country", "device", "topic", "previous_url", "title", "author", "visit_story"];

@@ -5,7 +5,7 @@ use reqwest::{Method, RequestBuilder, Response};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tidemark_client::{Producer, ProducerConfig, ProducerParts, open};
-use tidemark_model::data::block::ProducerId;
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_proto::v1::{self, RefusalReason, event};

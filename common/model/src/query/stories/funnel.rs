@@ -3,7 +3,7 @@
 //! Ann views a product at 9:00, fills her cart at 9:02, and buys at 9:10. Ben fills his cart from a list at 9:00, views a product at 9:05, and
 //! leaves. The steps *product, cart, purchase* have 2, 1 and 1 visitors: Ben's cart came too early.
 //!
-//! 1. Each step is a plain query, whose filters select its events. Its measure lists their [visitors and times](crate::data::measure::moments).
+//! 1. Each step is a plain query, whose filters select its events. Its measure lists their [visitors and times](crate::data::frames::measure::moments).
 //! 2. [`Counts::add_visitors`] keeps each visitor's earliest event of the first step, then the earliest one of the second step from that time on,
 //!    and so on. An earlier event never leaves fewer chances than a later one, so this finds every visitor who took the steps.
 //! 3. Days add up, and so do parts of the visitors. That bounds the memory, and a day that has ended is counted once.

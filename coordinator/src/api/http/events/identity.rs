@@ -9,8 +9,8 @@
 use crate::api::http::params::{Pairs, set_once};
 use crate::events::event_forwarder::BatchIdentity;
 use axum::http::{HeaderMap, Uri};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::post::recent::idempotency_key;
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::events::post::recent::idempotency_key;
 use tidemark_model::data::time::EventTime;
 use tidemark_server::http_error::ApiError;
 

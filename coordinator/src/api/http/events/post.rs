@@ -14,9 +14,9 @@ use axum::{Extension, Json};
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::event_ref::EventRef;
-use tidemark_model::data::post::RejectedElement;
-use tidemark_model::data::rejection::explain;
+use tidemark_model::data::events::event_ref::EventRef;
+use tidemark_model::data::events::post::RejectedElement;
+use tidemark_model::data::events::rejection::explain;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
@@ -273,7 +273,7 @@ fn not_acknowledged(post: FailedPost, path: String) -> ApiError {
 mod tests {
     use super::*;
     use crate::events::event_json;
-    use tidemark_model::data::block::ProducerId;
+    use tidemark_model::data::blocks::block::ProducerId;
     use tidemark_model::data::time::EventTime;
 
     #[test]

@@ -6,8 +6,8 @@ use crate::reading::pages;
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 use std::cmp::Reverse;
-use tidemark_model::data::canonical::{self, KeepParams};
-use tidemark_model::data::timestamp::parse_unix_ms;
+use tidemark_model::data::events::timestamp::parse_unix_ms;
+use tidemark_model::data::web::canonical::{self, KeepParams};
 
 /// Stories of one file, as in a news sitemap. Feeds begin with the newest, and the rest is ignored.
 pub(super) const MAX_STORIES: usize = 1_000;

@@ -9,10 +9,10 @@ use reqwest::header::{CONTENT_TYPE, HeaderName, LOCATION, RETRY_AFTER, USER_AGEN
 use reqwest::{Client, Response};
 use std::collections::HashSet;
 use std::time::Duration;
-use tidemark_model::data::canonical::is_host_of;
+use tidemark_model::data::events::timestamp::parse_unix_ms;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::timestamp::parse_unix_ms;
+use tidemark_model::data::web::canonical::is_host_of;
 use tidemark_server::work;
 use tokio::time::{Instant, timeout_at};
 use url::Url;

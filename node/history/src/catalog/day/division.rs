@@ -11,8 +11,8 @@ use crate::day::DayStart;
 use crate::format::cold::Span;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_model::data::calendar::{ALL_SITES, Calendar, SiteCalendars, WeekStart};
-use tidemark_model::data::canonical::site_spellings;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::canonical::site_spellings;
 use tidemark_proto::v1;
 
 /// Name of the time zone of sites without another one.

@@ -24,7 +24,7 @@ use crate::store::paths::ObjectPath;
 use record::distinct_files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -9,8 +9,8 @@ use crate::format::compressor::{Compressor, Content};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
-use tidemark_model::data::canonical::MAX_URL_BYTES;
-use tidemark_model::data::rows::builder::PackedTexts;
+use tidemark_model::data::frames::rows::builder::PackedTexts;
+use tidemark_model::data::web::canonical::MAX_URL_BYTES;
 
 /// Best compression of Zstandard: a block of 128 KiB takes at least four bytes.
 const MAX_RATIO: u64 = 32 << 10;

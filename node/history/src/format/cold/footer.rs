@@ -12,10 +12,10 @@ use prost::Message;
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::canonical::spellings_in;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
+use tidemark_model::data::web::canonical::spellings_in;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -90,10 +90,10 @@ mod tests {
     use super::super::totals::Totals;
     use super::super::{ColdFooter, ColdRequest, ColdWriter, Layout, LocalDay, SliceBuilder, Span, TextIds};
     use super::*;
+    use tidemark_model::data::blocks::event_table::EventTable;
+    use tidemark_model::data::blocks::sharding::ShardCount;
     use tidemark_model::data::calendar::Calendar;
-    use tidemark_model::data::event_table::EventTable;
     use tidemark_model::data::schema::{KIND_FIELD, Schema};
-    use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::time::{BucketStart, EventTime};
     use tidemark_model::query::{Field, Filter, Predicate};
 

@@ -21,9 +21,9 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::builder::{PackedTexts, TextList as _};
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::builder::{PackedTexts, TextList as _};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use tidemark_proto::v1;
 

@@ -7,9 +7,9 @@ use super::slice::{DIMENSIONS, Events, KIND, URL};
 use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use std::sync::Arc;
-use tidemark_model::data::event_table::EventTable;
-use tidemark_model::data::hot_keys::url_of;
-use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::blocks::event_table::EventTable;
+use tidemark_model::data::blocks::hot_keys::url_of;
+use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::data::schema::Schema;
 
 /// Most events in one table. A slice can have millions.

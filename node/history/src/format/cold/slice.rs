@@ -8,7 +8,7 @@ use super::builder::LocalDay;
 use super::totals::Totals;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
-use tidemark_model::data::frame::SiteFacts;
+use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
 use xxhash_rust::xxh3::xxh3_64_with_seed;

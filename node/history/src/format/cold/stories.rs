@@ -10,7 +10,7 @@ use crate::format::SegmentError;
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::pages::{Fact, publication_time};
 use tidemark_model::query::partial::PageList;

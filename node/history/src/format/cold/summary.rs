@@ -11,9 +11,9 @@ use crate::format::SegmentError;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::hot_keys::unsalted_url;
-use tidemark_model::data::rows::builder::TextList as _;
-use tidemark_model::data::sharding::page_hash;
+use tidemark_model::data::blocks::hot_keys::unsalted_url;
+use tidemark_model::data::blocks::sharding::page_hash;
+use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::query::begins_with_date;
 
 /// Largest pages of each measure that have names. A section with fewer pages has no summary.

@@ -6,12 +6,12 @@ pub(super) mod visitors;
 use super::slice::{Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
-use tidemark_model::data::event::OTHER_REQUEST;
-use tidemark_model::data::hot_keys::{unsalted_url, url_of};
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::measure::{MeasureColumn, add_by_key};
-use tidemark_model::data::rows::order_by;
+use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
+use tidemark_model::data::events::event::OTHER_REQUEST;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::measure::{MeasureColumn, add_by_key};
+use tidemark_model::data::frames::rows::order_by;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 
 /// Number of events from which a slice gets totals.

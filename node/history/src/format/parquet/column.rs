@@ -4,8 +4,8 @@ use super::chunk::{Chunk, PageSink};
 use super::page::{NULL, Page, PageValues, each_binary};
 use crate::format::FormatError;
 use std::ops::Range;
-use tidemark_model::data::dictionary::Dictionary;
-use tidemark_model::data::rows::builder::PackedTexts;
+use tidemark_model::data::frames::dictionary::Dictionary;
+use tidemark_model::data::frames::rows::builder::PackedTexts;
 
 /// Calls `each` with the integers of the wanted rows. `width` is the size of an integer in bytes.
 pub(crate) fn read_integers(
@@ -253,11 +253,11 @@ mod tests {
     use parquet::file::metadata::ParquetMetaDataReader;
     use proptest::prelude::*;
     use std::sync::Arc;
-    use tidemark_model::data::measure::MeasureColumn;
-    use tidemark_model::data::measure::unique::Unique;
-    use tidemark_model::data::rows::SegmentRows;
+    use tidemark_model::data::blocks::sharding::ShardCount;
+    use tidemark_model::data::frames::measure::MeasureColumn;
+    use tidemark_model::data::frames::measure::unique::Unique;
+    use tidemark_model::data::frames::rows::SegmentRows;
     use tidemark_model::data::schema::Schema;
-    use tidemark_model::data::sharding::ShardCount;
     use tidemark_model::data::time::{BucketStart, EventTime};
 
     const ROWS: u32 = 20_000;

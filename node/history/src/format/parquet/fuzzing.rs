@@ -9,9 +9,9 @@ use crate::format::scan::Footer;
 use bytes::Bytes;
 use std::ops::Range;
 use std::rc::Rc;
-use tidemark_model::data::dictionary::Dictionary;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
+use tidemark_model::data::frames::dictionary::Dictionary;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
 
 /// Content of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -145,7 +145,7 @@ fn join<T: Copy + Into<u64>>(values: &[T], width: u32) -> u64 {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-    use tidemark_model::data::dictionary::mix;
+    use tidemark_model::data::frames::dictionary::mix;
 
     /// Encodes one bit at a time, as the format defines it.
     fn pack(values: &[u32], width: u32) -> Vec<u8> {

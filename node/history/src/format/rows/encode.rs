@@ -7,10 +7,10 @@ use crate::format::WriteError;
 use crate::format::parquet::chunk_writer::{ColumnValues, Values};
 use std::cell::RefCell;
 use std::ops::Range;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::rows::{FactsRow, SegmentRows};
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::rows::{FactsRow, SegmentRows};
 use tidemark_proto::v1;
 
 /// Encoder of the columns of one row group.

@@ -3,7 +3,7 @@
 //! Invariant: the slices of a set of rows contain every row and every fact once, in their order.
 
 use std::ops::Range;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::rows::SegmentRows;
 
 /// Slice of rows, as positions of facts and of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use crate::format::{EncodedSegment, WriteError};
 use parquet::file::metadata::{KeyValue, SortingColumn};
 use parquet::file::writer::SerializedFileWriter;
 use std::sync::Arc;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_proto::v1;
 
 /// Rows for a row group.

@@ -5,7 +5,7 @@ use super::read::TextRows;
 use crate::format::SegmentError;
 use crate::format::table::columns::TableColumn;
 use std::cell::RefCell;
-use tidemark_model::data::dictionary::Dictionary;
+use tidemark_model::data::frames::dictionary::Dictionary;
 
 #[derive(Default)]
 pub(crate) struct DecodedColumns {

@@ -7,9 +7,9 @@ use crate::format::parquet::page::NULL;
 use crate::format::rows::layout::{ColumnKind, FactColumn};
 use crate::format::rows::reasons::parse_reasons;
 use crate::format::{FormatError, SegmentError};
-use tidemark_model::data::dictionary::Dictionary;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::dictionary::Dictionary;
+use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 
 pub(super) struct GroupFacts {

@@ -16,9 +16,9 @@ use parquet::schema::types::SchemaDescriptor;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::canonical::{is_same_site, spellings_in};
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::web::canonical::{is_same_site, spellings_in};
 use tidemark_proto::v1;
 
 /// Footer of a table or of rows. Cheap to clone, and worth caching.

@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
 use std::sync::Arc;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::schema::{Measure, Schema};
-use tidemark_model::data::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BUCKET_SECONDS;
 use tidemark_proto::v1;
 

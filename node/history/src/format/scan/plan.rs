@@ -13,9 +13,9 @@ use bytes::Bytes;
 use parquet::bloom_filter::Sbbf;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::rows::builder::RowFilter;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::rows::builder::RowFilter;
 use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, Schema};
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -12,13 +12,13 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter};
-use tidemark_model::data::dictionary::Dictionary;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::builder::{
+use tidemark_model::data::frames::dictionary::Dictionary;
+use tidemark_model::data::frames::frame::Frame;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::builder::{
     FrameBuilder, PackedTexts, RowColumns, RowFilter, RowMeasures, TextColumn, TextList as _,
 };
-use tidemark_model::data::rows::{FactsRow, MeasuredEvents, SegmentRows};
+use tidemark_model::data::frames::rows::{FactsRow, MeasuredEvents, SegmentRows};
 use tidemark_model::data::time::BucketStart;
 
 /// Estimated bytes of a row while it is decoded and added to a frame: at least, and for each dimension and measure.

@@ -9,10 +9,10 @@ use crate::format::parquet::page::NULL;
 use crate::format::rows::layout::ColumnKind;
 use crate::format::{FormatError, SegmentError};
 use std::ops::Range;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::rows::builder::PackedTexts;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::rows::builder::PackedTexts;
 
 pub(super) struct RowsReader<'a> {
     pub(super) columns: &'a VerifiedColumns<'a>,

@@ -13,7 +13,7 @@ use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use std::iter::repeat_n;
 use std::ops::Range;
-use tidemark_model::data::event_table::EventTable;
+use tidemark_model::data::blocks::event_table::EventTable;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 

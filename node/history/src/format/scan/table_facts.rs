@@ -12,11 +12,11 @@ use crate::format::{FetchedRanges, SegmentError};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use tidemark_model::data::event::is_sealed_late;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::rows::FactsRow;
-use tidemark_model::data::rows::builder::RowFilter;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::events::event::is_sealed_late;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::rows::FactsRow;
+use tidemark_model::data::frames::rows::builder::RowFilter;
 
 const LATE_COLUMNS: [TableColumn; 3] = [TableColumn::Origin, TableColumn::Shard, TableColumn::SealedAt];
 

@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
-use tidemark_model::data::dictionary::hash_text;
+use tidemark_model::data::frames::dictionary::hash_text;
 
 /// Distinct URLs, ascending. Cheap to clone and to hash.
 #[derive(Clone, Debug, PartialEq, Eq)]

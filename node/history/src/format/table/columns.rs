@@ -31,8 +31,8 @@ use parquet::schema::types::{Type, TypePtr};
 use prost::Message as _;
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::event_table::{EventTable, TableBlock};
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 

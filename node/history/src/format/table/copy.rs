@@ -8,10 +8,10 @@ use super::write::TableWriter;
 use super::{ArchivedBlocks, FlushId, Origin, StoredTable};
 use crate::format::{FormatError, SegmentError};
 use std::sync::Arc;
-use tidemark_model::data::block::{BlockError, BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::blocks::block::{BlockError, BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::slice::BlockPart;
 use tidemark_model::data::time::BucketStart;
 
 /// Blocks of a table that match the checksums of their flushes.

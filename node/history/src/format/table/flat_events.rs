@@ -10,9 +10,9 @@ use parquet::basic::Type as Physical;
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::ops::Range;
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::dictionary::Dictionary;
-use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::event_table::{EventTable, TableBlock};
+use tidemark_model::data::frames::dictionary::Dictionary;
 use tidemark_model::data::schema::Schema;
 
 /// Rows of one or more row groups. Integers have the form of [`TableColumn::in_memory`].

@@ -11,9 +11,9 @@ use base64::engine::general_purpose::STANDARD;
 use parquet::file::metadata::ParquetMetaData;
 use prost::Message;
 use std::collections::BTreeMap;
-use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
+use tidemark_model::data::blocks::checksum::EventsChecksum;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -21,13 +21,13 @@ use super::error::{FormatError, SegmentError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::block::DecodedBlock;
-use tidemark_model::data::canonical::is_same_site;
-use tidemark_model::data::checksum::EventsChecksum;
-use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::blocks::checksum::EventsChecksum;
+use tidemark_model::data::blocks::event_table::{EventTable, TableBlock};
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1;
 
 /// Returns whether a segment is a table.

@@ -12,8 +12,8 @@ use foldhash::fast::RandomState;
 use parquet::file::metadata::ParquetMetaData;
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use tidemark_model::data::block::ProducerId;
-use tidemark_model::data::event_table::{EventTable, TableBlock};
+use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::event_table::{EventTable, TableBlock};
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 

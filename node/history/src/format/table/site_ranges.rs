@@ -12,7 +12,7 @@ use parquet::file::metadata::{FileMetaData, KeyValue, ParquetMetaData, ParquetMe
 use parquet::file::writer::SerializedFileWriter;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::canonical::site_name;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 

@@ -4,8 +4,8 @@ use super::inputs::{InputGroup, InputLoader, LoadedInputs};
 use crate::jobs::JobError;
 use std::ops::Range;
 use std::sync::Arc;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::{ShardCount, ShardId};
 
 /// Range of shards of one group of inputs.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,10 +3,10 @@
 use super::inputs::{FactsByKey, LoadedInputs};
 use crate::catalog::DayDivision;
 use std::sync::Arc;
-use tidemark_model::data::frame::Frame;
-use tidemark_model::data::rows::{FactsRow, FramePart, SegmentRows};
+use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::frames::frame::Frame;
+use tidemark_model::data::frames::rows::{FactsRow, FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 
 /// Returns five-minute rows. A key of several commits becomes one row.

@@ -13,9 +13,9 @@ use crate::jobs::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, replace_cold};
 use crate::jobs::{JobContext, JobError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1;
 use tidemark_server::work;
 

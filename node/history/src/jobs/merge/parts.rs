@@ -15,8 +15,8 @@ use crate::jobs::{JobContext, JobError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::RandomState;
 use std::sync::Arc;
-use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 /// Reason in the record of a replacement that moves days into their month.

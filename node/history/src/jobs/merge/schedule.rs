@@ -10,7 +10,7 @@ use crate::jobs::JobContext;
 use crate::reader::ShardSet;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tidemark_model::data::sharding::ShardCount;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -29,9 +29,9 @@ use parts::with_rebuilt_parts;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tables::{rebuilt_from_raw, rebuilt_in_part};
-use tidemark_model::data::canonical::is_same_site;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::is_same_site;
 
 /// Reason why nothing was rebuilt.
 #[derive(Debug, thiserror::Error)]

@@ -17,9 +17,9 @@ use crate::jobs::steps::cold_day::make_parts;
 use crate::jobs::{JobContext, JobError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tidemark_model::data::canonical::site_name;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::web::canonical::site_name;
 use tidemark_proto::v1;
 
 pub(super) async fn with_rebuilt_parts(

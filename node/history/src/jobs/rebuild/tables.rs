@@ -11,7 +11,7 @@ use crate::jobs::steps::day::queried_segments;
 use crate::jobs::steps::tables::{moved_flush, put_table, with_tables};
 use crate::jobs::{JobContext, JobError};
 use std::sync::Arc;
-use tidemark_model::data::block::BlockError;
+use tidemark_model::data::blocks::block::BlockError;
 use tidemark_model::data::schema::Schema;
 use tidemark_proto::v1;
 use tidemark_server::work;

@@ -8,8 +8,8 @@ use crate::jobs::{JobContext, JobError};
 use crate::store::paths::ObjectPath;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

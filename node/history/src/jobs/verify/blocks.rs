@@ -16,10 +16,10 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::coverage::Coverage;
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -244,7 +244,7 @@ impl Verifier {
 }
 
 /// Frames and facts of a bucket.
-type BucketFrames = (Vec<Arc<tidemark_model::data::frame::Frame>>, FactsBySite);
+type BucketFrames = (Vec<Arc<tidemark_model::data::frames::frame::Frame>>, FactsBySite);
 
 /// Raw events of a bucket, and the blocks that they must contain.
 struct RawBucket {

@@ -3,11 +3,11 @@
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use tidemark_model::data::frame::SiteFacts;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::unique::Unique;
-use tidemark_model::data::rows::SegmentRows;
+use tidemark_model::data::frames::frame::SiteFacts;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::unique::Unique;
+use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::time::{BucketStart, EventTime};
 
 /// Two sets of rows with one schema. Their keys are unique and ascend.

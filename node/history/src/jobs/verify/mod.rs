@@ -42,8 +42,8 @@ use parts::compare_commits;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::sharding::ShardId;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 

@@ -11,7 +11,7 @@ use tidemark_history::format::SegmentError;
 use tidemark_history::format::cold::{ColdBatch, ColdFooter, ColdRequest, ColdRows};
 use tidemark_history::reader::ShardSet;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::distribution::Distribution;
 use tidemark_model::data::schema::KIND_FIELD;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::answer::answer;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use tidemark_model::cluster::quota::fair_tables::{FairTable, FairTables};
-use tidemark_model::data::canonical::MAX_SITE_BYTES;
+use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
 use tidemark_proto::v1;
 
 /// Entries of all sites, of 40 bytes each. They fit into one reply.

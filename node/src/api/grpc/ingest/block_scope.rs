@@ -9,9 +9,9 @@ use super::identities::{Candidates, Lookup};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_model::cluster::identity_scope::{IdentityScope, SiteSet};
-use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
-use tidemark_model::data::canonical;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 

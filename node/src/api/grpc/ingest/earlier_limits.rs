@@ -5,11 +5,11 @@
 use super::Inner;
 use std::cmp::Reverse;
 use tidemark_model::cluster::identity_scope::IdentityScope;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::split::{KnownParts, SplitBatch};
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::split::{KnownParts, SplitBatch};
+use tidemark_model::data::blocks::time_filter::filter_by_time;
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::time_filter::filter_by_time;
 use tidemark_proto::v1;
 
 /// Block that has fewer events under a lower limit.

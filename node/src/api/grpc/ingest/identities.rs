@@ -13,7 +13,7 @@ use std::time::Duration;
 use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::member::Member;
-use tidemark_model::data::block::BlockId;
+use tidemark_model::data::blocks::block::BlockId;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_proto::v1::RefusalReason;

@@ -1,6 +1,6 @@
 //! Accepts orders: reads and writes their votes until each copy is stored, a duplicate, or refused for a retry.
 //!
-//! `tidemark_model::data::order` explains the votes, and decides each step. The copies that arrived together take their steps together, so a
+//! `tidemark_model::data::blocks::order` explains the votes, and decides each step. The copies that arrived together take their steps together, so a
 //! thousand orders need as many calls and syncs as one.
 
 use super::identities::{Lookup, unchecked};
@@ -12,8 +12,8 @@ use crate::replication::router::AdmittedBlock;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tidemark_model::data::block::BlockId;
-use tidemark_model::data::order::{BallotBox, OrderCopy, Step};
+use tidemark_model::data::blocks::block::BlockId;
+use tidemark_model::data::blocks::order::{BallotBox, OrderCopy, Step};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
@@ -304,8 +304,8 @@ fn open(voters: &mut [Voter]) -> impl Iterator<Item = &mut Voter> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tidemark_model::data::block::ProducerId;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::blocks::block::ProducerId;
+    use tidemark_model::data::blocks::sharding::ShardCount;
 
     fn contest(number: usize) -> BallotBox {
         BallotBox { shard: ShardCount::DEFAULT.shard_of(0), producer: ProducerId::from_u128(number as u128) }

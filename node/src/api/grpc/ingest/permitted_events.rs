@@ -3,8 +3,8 @@
 use super::site_parts::sites_in;
 use bytes::Bytes;
 use tidemark_model::cluster::identity_scope::SiteSet;
-use tidemark_model::data::event_ref::{EventRef, site_of};
-use tidemark_model::data::rejection::explain;
+use tidemark_model::data::events::event_ref::{EventRef, site_of};
+use tidemark_model::data::events::rejection::explain;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;

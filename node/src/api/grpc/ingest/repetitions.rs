@@ -15,13 +15,13 @@ use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::identity_scope::IdentityScope;
 use tidemark_model::cluster::member::Member;
-use tidemark_model::data::block::{BlockId, DecodedBlock, ProducerId};
-use tidemark_model::data::canonical::KeepParams;
-use tidemark_model::data::event::TimeRules;
-use tidemark_model::data::split::{
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::blocks::split::{
     KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
 };
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::v1;
 use tidemark_proto::v1::{Reason, RefusalReason};
 use tonic::Status;

@@ -12,9 +12,9 @@ use crate::ingest::refusal::refusal;
 use std::borrow::Cow;
 use std::collections::HashMap;
 use tidemark_model::cluster::identity_scope::{IdentityScope, SiteSet};
-use tidemark_model::data::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
-use tidemark_model::data::sharding::ShardCount;
-use tidemark_model::data::split::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
+use tidemark_model::data::blocks::block::{BlockId, MAX_BLOCK_EVENTS, ProducerId};
+use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::split::{BatchError, ReceivedBatch, SplitBatch, SplitRules};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 

@@ -9,9 +9,9 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use tidemark_model::cluster::identity_scope::{IdentityScope, MAX_EXACT_SITES, SiteSet};
-use tidemark_model::data::block::{BlockId, ProducerId};
-use tidemark_model::data::canonical;
-use tidemark_model::data::event_ref::site_of;
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
+use tidemark_model::data::events::event_ref::site_of;
+use tidemark_model::data::web::canonical;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_history::ties::break_tie;
 use tidemark_model::cluster::member::Member;
-use tidemark_model::data::coverage::Coverage;
-use tidemark_model::data::order::BallotBox;
+use tidemark_model::data::blocks::coverage::Coverage;
+use tidemark_model::data::blocks::order::BallotBox;
 use tidemark_proto::v1;
 use tokio::time::timeout;
 

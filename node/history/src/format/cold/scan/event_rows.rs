@@ -3,10 +3,10 @@
 //! Values are stored plus one, and 0 stands for no value or no visitor.
 
 use tidemark_model::data::allowance::MemoryMeter;
-use tidemark_model::data::measure::NO_ROW;
-use tidemark_model::data::measure::distribution::Distribution;
-use tidemark_model::data::measure::moments::{Moments, VisitorPart};
-use tidemark_model::data::measure::unique::{PendingHashes, Unique};
+use tidemark_model::data::frames::measure::NO_ROW;
+use tidemark_model::data::frames::measure::distribution::Distribution;
+use tidemark_model::data::frames::measure::moments::{Moments, VisitorPart};
+use tidemark_model::data::frames::measure::unique::{PendingHashes, Unique};
 
 /// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
 const MANY_EVENTS_PER_ROW: usize = 16;

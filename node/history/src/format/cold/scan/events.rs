@@ -12,8 +12,8 @@ use crate::format::cold::request::Span;
 use crate::format::cold::slice::{KIND, URL};
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashSet};
-use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::frames::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::data::schema::Aggregate;
 use tidemark_model::query::scan::Groups;
 

@@ -11,10 +11,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use tidemark_model::data::allowance::{MemoryMeter, Stopped};
-use tidemark_model::data::hot_keys::unsalted_url;
-use tidemark_model::data::measure::unique::PendingHashes;
-use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
-use tidemark_model::data::rows::builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn, TextList as _};
+use tidemark_model::data::blocks::hot_keys::unsalted_url;
+use tidemark_model::data::frames::measure::unique::PendingHashes;
+use tidemark_model::data::frames::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::frames::rows::builder::{
+    FrameBuilder, RowColumns, RowMeasures, TextColumn, TextList as _,
+};
 use tidemark_model::data::time::BucketStart;
 
 /// Estimated bytes of a key in a map, or with its texts in a frame.

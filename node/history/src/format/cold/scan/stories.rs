@@ -6,8 +6,8 @@ use crate::format::cold::plan::NamedField;
 use crate::format::cold::slice::URL;
 use crate::format::cold::stories::{MINUTE, PAGE, VIEWS};
 use std::sync::Arc;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::rows::builder::TextList as _;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::query::Field;
 use tidemark_model::query::partial::PageList;
 

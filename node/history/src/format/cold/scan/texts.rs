@@ -15,9 +15,9 @@ use crate::format::cold::slice::URL;
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use tidemark_model::data::hot_keys::{pages_of, unsalted_url, url_of};
-use tidemark_model::data::rows::builder::{PackedTexts, TextList};
-use tidemark_model::data::sharding::page_hash;
+use tidemark_model::data::blocks::hot_keys::{pages_of, unsalted_url, url_of};
+use tidemark_model::data::blocks::sharding::page_hash;
+use tidemark_model::data::frames::rows::builder::{PackedTexts, TextList};
 use tidemark_model::query::Predicate;
 
 /// Number of texts that can be tested while one is searched for.

@@ -8,8 +8,8 @@ use crate::format::cold::plan::{PageNames, Source};
 use crate::format::cold::request::Purpose;
 use crate::format::cold::slice::{URL, made_up_hash};
 use std::sync::Arc;
-use tidemark_model::data::dictionary::hash_text;
-use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::frames::dictionary::hash_text;
+use tidemark_model::data::frames::measure::{MeasureColumn, NO_ROW};
 
 impl SiteScan<'_, '_> {
     pub(super) fn add_site_totals(

@@ -3,10 +3,10 @@
 use super::*;
 use crate::format::cold::{ColdRequest, ColdWriter, Layout, LocalDay, SliceBuilder, Span, TextIds};
 use tidemark_model::data::allowance::Limiter;
+use tidemark_model::data::blocks::event_table::EventTable;
+use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::calendar::Calendar;
-use tidemark_model::data::event_table::EventTable;
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::sharding::ShardCount;
 use tidemark_model::data::time::EventTime;
 
 /// Refuses reservations beyond a size.

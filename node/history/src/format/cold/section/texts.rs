@@ -15,7 +15,7 @@ use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
 use std::io;
 use std::sync::{Arc, OnceLock};
-use tidemark_model::data::rows::builder::{PackedTexts, TextList};
+use tidemark_model::data::frames::rows::builder::{PackedTexts, TextList};
 
 pub(in crate::format::cold) const TEXTS_PER_PART: usize = 1_024;
 

@@ -9,9 +9,9 @@ use crate::format::scan::ColumnNames;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tidemark_model::data::dictionary::hash_text;
-use tidemark_model::data::event_table::EventTable;
-use tidemark_model::data::hot_keys::salted_page;
+use tidemark_model::data::blocks::event_table::EventTable;
+use tidemark_model::data::blocks::hot_keys::salted_page;
+use tidemark_model::data::frames::dictionary::hash_text;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 

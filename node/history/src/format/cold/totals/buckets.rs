@@ -10,8 +10,8 @@ use crate::format::cold::scan::event_rows::EventRows;
 use crate::format::cold::section::SectionReader;
 use crate::format::cold::slice::{Events, KIND, Slice, SliceHead, Visitors};
 use std::sync::Arc;
-use tidemark_model::data::measure::unique::PendingHashes;
-use tidemark_model::data::measure::{MeasureColumn, NO_ROW};
+use tidemark_model::data::frames::measure::unique::PendingHashes;
+use tidemark_model::data::frames::measure::{MeasureColumn, NO_ROW};
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 
 /// Average events of a bucket from which it gets sketches, too. The set of a smaller one would be a large share of its bytes.

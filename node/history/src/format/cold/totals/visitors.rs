@@ -9,8 +9,8 @@ use crate::format::cold::footer::{Chunk, IndexedSlice};
 use crate::format::cold::section::SectionReader;
 use crate::format::cold::slice::{DIMENSIONS, Slice};
 use std::sync::Arc;
-use tidemark_model::data::measure::MeasureColumn;
-use tidemark_model::data::measure::unique::EXACT_MAX;
+use tidemark_model::data::frames::measure::MeasureColumn;
+use tidemark_model::data::frames::measure::unique::EXACT_MAX;
 use tidemark_model::data::schema::{Aggregate, Schema};
 
 /// Most bytes of all sketches for each event, before compression.
@@ -108,10 +108,10 @@ mod tests {
     use super::*;
     use crate::format::cold::fuzzing::seal;
     use crate::format::cold::{ColdFooter, ColdWriter, Layout, LocalDay, SliceBuilder, TextIds};
+    use tidemark_model::data::blocks::event_table::EventTable;
+    use tidemark_model::data::blocks::sharding::ShardCount;
     use tidemark_model::data::calendar::Calendar;
-    use tidemark_model::data::dictionary::mix;
-    use tidemark_model::data::event_table::EventTable;
-    use tidemark_model::data::sharding::ShardCount;
+    use tidemark_model::data::frames::dictionary::mix;
     use tidemark_model::data::time::{BucketStart, EventTime};
 
     const EVENTS: usize = 8_000;
