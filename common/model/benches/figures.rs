@@ -21,7 +21,7 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{ScanContext, ScanResult, scan};
+use tidemark_model::query::scan::{ScanResult, scan};
 use tidemark_proto::v1;
 
 /// Allocator that counts allocations. The benchmark reports the memory that was requested, and not only the estimate of the code itself.
@@ -333,8 +333,7 @@ fn query(name: &str, rows: usize, sites: usize) {
 
 fn ask(buckets: &[Vec<Arc<Frame>>], query: &Query) -> Duration {
     let started = Instant::now();
-    let context = ScanContext { share: 156, ..ScanContext::default() };
-    let found = scan(buckets.iter().map(Vec::as_slice), query, &context);
+    let found = scan(buckets.iter().map(Vec::as_slice), query);
     let answer =
         tidemark_model::query::answer::answer(found.partial, query, EventTime::from_unix_ms(START_MS));
     assert!(!answer.rows.is_empty());
@@ -344,13 +343,11 @@ fn ask(buckets: &[Vec<Arc<Frame>>], query: &Query) -> Duration {
 /// Runs the same query on several threads, each with a part of the shards, and merges the results, as a node does.
 fn ask_on_all_cores(buckets: &[Vec<Arc<Frame>>], query: &Query) -> Duration {
     let started = Instant::now();
-    let context = ScanContext { share: 156, ..ScanContext::default() };
     let threads = std::thread::available_parallelism().unwrap().get();
     let parts: Vec<Vec<Arc<Frame>>> =
         buckets.chunks(buckets.len().div_ceil(threads)).map(<[Vec<_>]>::concat).collect();
     let found: Vec<ScanResult> = std::thread::scope(|scope| {
-        let scans: Vec<_> =
-            parts.iter().map(|part| scope.spawn(|| scan([part.as_slice()], query, &context))).collect();
+        let scans: Vec<_> = parts.iter().map(|part| scope.spawn(|| scan([part.as_slice()], query))).collect();
         scans.into_iter().map(|scan| scan.join().unwrap()).collect()
     });
     let mut merged = ScanResult::new(query);

@@ -19,7 +19,7 @@ use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, scan_all};
+use tidemark_model::query::scan::scan_all;
 use tidemark_proto::v1;
 
 const START_MS: i64 = 1_700_000_400_000;
@@ -155,11 +155,10 @@ fn answers(criterion: &mut Criterion) {
             ..v1::Query::default()
         };
         let query = Query::parse(&question, &rules.schema, EventTime::from_unix_ms(START_MS)).unwrap();
-        let context = ScanContext { share: 10_000, ..ScanContext::default() };
         group.bench_function(format!("scan: {name}"), |bencher| {
-            bencher.iter(|| scan_all(black_box(&buckets), &query, &context));
+            bencher.iter(|| scan_all(black_box(&buckets), &query));
         });
-        let partial = scan_all(&buckets, &query, &context).partial;
+        let partial = scan_all(&buckets, &query).partial;
         assert!(!partial.is_empty());
         group.bench_function(format!("merge a partial: {name}"), |bencher| {
             bencher.iter_batched(

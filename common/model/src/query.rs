@@ -443,7 +443,7 @@ impl Query {
         }
     }
 
-    /// Dimensions of the schema that the query groups or filters by. Only these can be capped in old files.
+    /// Dimensions of the schema that the query groups or filters by. Only these can be capped.
     pub fn dimensions(&self) -> BTreeSet<&str> {
         self.dimension_names().filter(|name| !is_ad_hoc(name)).collect()
     }

@@ -245,7 +245,7 @@ fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
     use tidemark_model::data::schema::Schema;
     use tidemark_model::query::Query;
     use tidemark_model::query::answer::answer;
-    use tidemark_model::query::scan::{ScanContext, scan};
+    use tidemark_model::query::scan::scan;
 
     let event = TestEvent {
         site: "site0.com".into(),
@@ -277,7 +277,7 @@ fn rollups_from_before_a_dimension_and_a_measure_existed_read_as_empty() {
     let query = Query::parse(&wire, &new, now()).unwrap();
     let buckets: Vec<_> = cluster.shards[0].buckets().cloned().collect();
     let answer_of = |buckets: &[Arc<Frame>], query: &Query| {
-        let scanned = scan([buckets], query, &ScanContext::default());
+        let scanned = scan([buckets], query);
         rows(&answer(scanned.partial, query, now()))
     };
     assert_eq!(answer_of(&buckets, &query), [["\"\"", "\"phone\"", "1", "1"]]);

@@ -22,7 +22,7 @@ use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{FollowedRows, Growth, KeptPartial, Partial};
-use tidemark_model::query::scan::{ScanContext, ScanResult, scan_all, scan_changes, scan_without_active};
+use tidemark_model::query::scan::{ScanResult, scan_all, scan_changes, scan_without_active};
 use tidemark_proto::v1;
 
 fn shard() -> Shard {
@@ -58,12 +58,7 @@ fn query(site: Option<&str>) -> v1::Query {
 
 fn scanned(buckets: &[Arc<Frame>], site: Option<&str>) -> ScanResult {
     let refs: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
-    scan_without_active(&refs, &parse(&query(site)), &context())
-}
-
-/// Most sites pass this share while they are read.
-fn context() -> ScanContext {
-    ScanContext { share: 1, ..ScanContext::default() }
+    scan_without_active(&refs, &parse(&query(site)))
 }
 
 /// Rows and facts of an answer, without the number of frames.
@@ -92,7 +87,7 @@ fn positions(shard: &Shard, site: Option<&str>) -> BTreeMap<BucketStart, FramePo
 fn go_on(reader: &mut Reader, shard: &Shard, site: Option<&str>) {
     for bucket in shard.buckets() {
         reader.0.merge_all(&match reader.1.get(&bucket.start()) {
-            Some(position) => scan_changes(bucket, position, &parse(&query(site)), &context()).unwrap(),
+            Some(position) => scan_changes(bucket, position, &parse(&query(site))).unwrap(),
             None => vec![scanned(std::slice::from_ref(bucket), site)],
         });
     }
@@ -184,7 +179,7 @@ proptest! {
                 let whole = scanned(std::slice::from_ref(&rewound), None);
                 prop_assert_eq!(&visible(whole.clone(), None).0, &expected.0);
                 if let Some((mut kept, position)) = reader {
-                    kept.merge_all(&scan_changes(&rewound, &position, &query, &context()).unwrap());
+                    kept.merge_all(&scan_changes(&rewound, &position, &query).unwrap());
                     prop_assert_eq!(&visible(kept, None).0, &expected.0);
                 }
                 reader = Some((whole, rewound.position(None)));
@@ -231,7 +226,7 @@ impl Followed {
             new.add(bucket, from, &bucket.position_after(from, site)).unwrap();
         }
         let frames = new.take_frames();
-        kept.scan(&frames.iter().collect::<Vec<_>>(), query, &context(), &Allowance::default())
+        kept.scan(&frames.iter().collect::<Vec<_>>(), query, &Allowance::default())
     }
 
     /// Sends the growth, and compares the receiver's answer with a fresh one. Returns the increment.
@@ -245,10 +240,9 @@ impl Followed {
             self.rows = self.received.merge_followed(&self.kept.whole(query, &Allowance::default()).unwrap());
         }
         let frames: Vec<&Frame> = self.shard.buckets().map(Arc::as_ref).collect();
-        let [live, fresh] =
-            [self.received.clone(), scan_all(&frames, query, &context()).partial].map(|partial| {
-                (partial.facts.late, partial.facts.newest_event_ms, rows(&answer(partial, query, now())))
-            });
+        let [live, fresh] = [self.received.clone(), scan_all(&frames, query).partial].map(|partial| {
+            (partial.facts.late, partial.facts.newest_event_ms, rows(&answer(partial, query, now())))
+        });
         assert_eq!(live, fresh);
         increment
     }
@@ -320,7 +314,7 @@ proptest! {
             let Followed { shard, query, kept, .. } = &mut followed;
             if moves && kept.lacks_visitors(query) {
                 for bucket in shard.buckets() {
-                    kept.recall_visitors(bucket, query, &context(), &Allowance::default());
+                    kept.recall_visitors(bucket, query, &Allowance::default());
                 }
             }
             if moves {

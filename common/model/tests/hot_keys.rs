@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::blocks::hot_keys::{HotKeySplitting, SALTS, pages_of, unsalted_url};
 use tidemark_model::data::frames::frame::Frame;
-use tidemark_model::query::scan::{ScanContext, scan_order_untruncated, winners};
+use tidemark_model::query::scan::{scan_order_untruncated, winners};
 use tidemark_proto::v1;
 
 /// Salts URLs in batches of a few hundred events.
@@ -179,7 +179,7 @@ fn a_second_pass_reads_the_salted_pages_of_rows_that_span_shards() {
     let query = parse(&v1::Query { site: "*".into(), ..query(&["url"], 1) });
     let buckets: Vec<&Frame> =
         cluster.shards.iter().flat_map(|shard| shard.buckets()).map(Arc::as_ref).collect();
-    let (first, ..) = winners(scan_order_untruncated(&buckets, &query, &ScanContext::default()), &query);
+    let (first, ..) = winners(scan_order_untruncated(&buckets, &query), &query);
     let names = first.page_names(&query).unwrap();
     assert!(pages_of("/viral").all(|page| names.contains(&page)), "{names:?}");
 }

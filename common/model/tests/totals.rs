@@ -11,7 +11,7 @@ use tidemark_model::data::events::list::ListDimension;
 use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::condition::parse_filter;
-use tidemark_model::query::scan::{ScanContext, scan};
+use tidemark_model::query::scan::scan;
 use tidemark_proto::v1;
 
 /// Sites with their events in one bucket: at the limit for totals, one below it, and far above it.
@@ -105,7 +105,7 @@ fn totals_and_rare_events_answer_like_all_events() {
     proptest!(ProptestConfig::with_cases(600), |(wire in any_query())| {
         let query = parse(&wire);
         let ask = |frames: &[Arc<Frame>]| {
-            let scanned = scan(std::iter::once(frames), &query, &ScanContext::default());
+            let scanned = scan(std::iter::once(frames), &query);
             rows(&answer(scanned.partial, &query, now()))
         };
         prop_assert_eq!(ask(&closed), ask(&open));

@@ -47,10 +47,10 @@ impl QueryExecutor {
         let (watermark, tick) = self.visit_shards(call, snapshot, &queries, &entries).await;
         let reads = SharedReads::new(call, queries.len());
         let mut admitted = Vec::new();
-        for NodeQuery { job, shards, query, scan_context, part_readers, steps, .. } in queries {
+        for NodeQuery { job, shards, query, shares_totals, part_readers, steps, .. } in queries {
             let ctx = QueryContext {
                 query,
-                scan_context,
+                shares_totals,
                 part_readers,
                 span: ALL_TIME,
                 now,
@@ -215,7 +215,7 @@ impl QueryExecutor {
     /// Returns the readers that a list of URLs tries first. A live query, which shares no totals, may gain rows on any node.
     fn fewer_readers(&self, ctx: &QueryContext, asked: &[ShardReader]) -> Option<PartReaders> {
         let all = self.resources.rules.shards;
-        let can_share = ctx.scan_context.shares_totals && self.repeats_reads(ctx, asked);
+        let can_share = ctx.shares_totals && self.repeats_reads(ctx, asked);
         let history = ctx.committed.history().filter(|_| can_share)?;
         PartReaders::for_merged_urls(&ctx.query, history, &ctx.days, all)
     }

@@ -50,7 +50,7 @@ use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::{OtherUrls, RankedUrls, ScanContext};
+use tidemark_model::query::scan::{OtherUrls, RankedUrls};
 use tidemark_model::query::{ListStage, Query};
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
@@ -68,7 +68,8 @@ pub(crate) struct NodeQuery {
     pub(crate) job: Job,
     pub(crate) shards: Arc<[ShardReader]>,
     pub(crate) query: Query,
-    pub(crate) scan_context: ScanContext,
+    /// See [`QueryContext::shares_totals`].
+    pub(crate) shares_totals: bool,
     pub(crate) part_readers: PartReaders,
     /// Set if the partial is kept for the next time.
     pub(crate) repetition: Option<Repetition>,

@@ -40,9 +40,7 @@ impl ReadPass {
         for frame in frames.into_iter().take_while(|_| !ctx.job.allowance.is_stopped()) {
             match &mut scan {
                 PassScan::Rows(rows) => rows.add(&[&frame]),
-                PassScan::Sums(sums, facts) => {
-                    facts.merge(&sums.add(&[&frame], &ctx.query, &ctx.scan_context))
-                }
+                PassScan::Sums(sums, facts) => facts.merge(&sums.add(&[&frame], &ctx.query)),
             }
         }
         scan.finish()
@@ -111,11 +109,11 @@ impl<'a> OpenScan<'a> {
             PassScan::Sums(sums, facts) => {
                 // Rows count a visitor once, so they give closer bounds than sums of events.
                 let order = self.order_query.get_or_insert_with(|| order_query(&ctx.query));
-                let mut rows = RowScan::new(ScanKind::All, order, &ctx.scan_context, &ctx.job.allowance);
+                let mut rows = RowScan::new(ScanKind::All, order, &ctx.job.allowance);
                 rows.add(open);
                 let rows = rows.finish();
                 facts.merge(&if rows.partial.is_over_limit() {
-                    sums.add(open, &ctx.query, &ctx.scan_context)
+                    sums.add(open, &ctx.query)
                 } else {
                     sums.add_scanned(&rows, &ctx.query)
                 });

@@ -16,15 +16,15 @@ use tidemark_history::reader::{ShardFilter, ShardSet};
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::query::Query;
-use tidemark_model::query::scan::{RowScan, ScanContext, ScanKind, ScanResult, needs_bucket};
+use tidemark_model::query::scan::{RowScan, ScanKind, ScanResult, needs_bucket};
 
 /// A query, and the state that all shards answer it against.
 #[derive(Clone, Debug)]
 pub(crate) struct QueryContext {
     /// The query.
     pub query: Query,
-    /// Settings of its scans.
-    pub scan_context: ScanContext,
+    /// The reader of the first shard adds totals that have no shards, and all other readers leave their events out.
+    pub shares_totals: bool,
     /// Nodes that read its parts.
     pub part_readers: PartReaders,
     /// Only the buckets of this time are read. Of `days`, it divides only compacted ones.
@@ -49,7 +49,7 @@ pub(crate) struct QueryContext {
 
 impl QueryContext {
     pub(super) fn scan<'a>(&'a self, kind: ScanKind<'a>) -> RowScan<'a> {
-        RowScan::new(kind, &self.query, &self.scan_context, &self.job.allowance)
+        RowScan::new(kind, &self.query, &self.job.allowance)
     }
 
     pub(super) fn without_hidden(self: &Arc<Self>) -> Arc<Self> {

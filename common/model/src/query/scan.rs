@@ -28,39 +28,35 @@ pub use changes::scan_changes;
 pub use groups::Groups;
 pub(crate) use lists::item_keys;
 pub(crate) use readers::first_order;
-pub use result::{ScanContext, ScanResult};
+pub use result::ScanResult;
 pub use row_scan::{RowScan, ScanKind};
 use std::sync::Arc;
 pub use url_sums::{OtherUrls, RankedUrls, TooManyUrls, UrlSums, ranks_urls_by_bounds, ranks_urls_by_sums};
 
 /// Answers `query` from the frames of each shard, in any order. The caller has all shards.
-pub fn scan<'a>(
-    shards: impl IntoIterator<Item = &'a [Arc<Frame>]>,
-    query: &Query,
-    context: &ScanContext,
-) -> ScanResult {
+pub fn scan<'a>(shards: impl IntoIterator<Item = &'a [Arc<Frame>]>, query: &Query) -> ScanResult {
     let frames: Vec<&Frame> = shards.into_iter().flatten().map(Arc::as_ref).collect();
     if !query.has_shard_local_groups() {
-        return scan_all(&frames, query, context);
+        return scan_all(&frames, query);
     }
-    by_url_sums(&frames, query, context).unwrap_or_else(|| {
-        let (winners, facts) = winners(scan_order_untruncated(&frames, query, context), query);
-        let mut partial = scan_winners(&frames, &winners, query, context);
+    by_url_sums(&frames, query).unwrap_or_else(|| {
+        let (winners, facts) = winners(scan_order_untruncated(&frames, query), query);
+        let mut partial = scan_winners(&frames, &winners, query);
         partial.facts = facts;
         ScanResult { partial }
     })
 }
 
 /// Answers a query whose URLs [`UrlSums`] can rank. Returns `None` for others.
-fn by_url_sums(frames: &[&Frame], query: &Query, context: &ScanContext) -> Option<ScanResult> {
+fn by_url_sums(frames: &[&Frame], query: &Query) -> Option<ScanResult> {
     if !ranks_urls_by_sums(query) {
         return None;
     }
     let sums = UrlSums::default();
-    let first_pass = sums.add(frames, query, context);
+    let first_pass = sums.add(frames, query);
     let RankedUrls { mut rows, others, .. } = sums.winners(query).ok()?;
     if ranks_urls_by_bounds(query) || !query.needs_only_order_measure() {
-        rows = scan_winners(frames, &rows, query, context);
+        rows = scan_winners(frames, &rows, query);
         rows.truncate_to_limit(query);
     }
     rows.facts = first_pass.partial.facts;
@@ -68,31 +64,26 @@ fn by_url_sums(frames: &[&Frame], query: &Query, context: &ScanContext) -> Optio
 }
 
 /// Reads all rows and measures from some frames of a shard.
-pub fn scan_all(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, ScanKind::All)
+pub fn scan_all(frames: &[&Frame], query: &Query) -> ScanResult {
+    scan_parts(frames, query, ScanKind::All)
 }
 
 /// Reads everything but `active`, which changes with time. The result can be cached.
-pub fn scan_without_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, ScanKind::WithoutActive)
+pub fn scan_without_active(frames: &[&Frame], query: &Query) -> ScanResult {
+    scan_parts(frames, query, ScanKind::WithoutActive)
 }
 
-/// Reads `active` alone.
-pub fn scan_active(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_parts(frames, query, context, ScanKind::Active)
-}
-
-fn scan_parts(frames: &[&Frame], query: &Query, context: &ScanContext, kind: ScanKind<'_>) -> ScanResult {
+fn scan_parts(frames: &[&Frame], query: &Query, kind: ScanKind<'_>) -> ScanResult {
     let unlimited = Allowance::default();
-    let mut scan = RowScan::new(kind, query, context, &unlimited);
+    let mut scan = RowScan::new(kind, query, &unlimited);
     scan.add(frames);
     scan.finish()
 }
 
 /// Reads all rows from some frames, with the measure that orders them. No row is dropped, because rows that are small here may be among the first in all
 /// frames together.
-pub fn scan_order_untruncated(frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
-    scan_all(frames, &order_query(query), context)
+pub fn scan_order_untruncated(frames: &[&Frame], query: &Query) -> ScanResult {
+    scan_all(frames, &order_query(query))
 }
 
 /// Returns the top rows after [`scan_order_untruncated`] over all frames, and the facts of that pass.
@@ -103,8 +94,8 @@ pub fn winners(mut order: ScanResult, query: &Query) -> (Partial, PartialFacts) 
 }
 
 /// Reads all measures of the top rows from some frames of a shard. Of the facts it counts only the scanned rows.
-pub fn scan_winners(frames: &[&Frame], winners: &Partial, query: &Query, context: &ScanContext) -> Partial {
-    scan_parts(frames, query, context, ScanKind::Winners(winners)).partial
+pub fn scan_winners(frames: &[&Frame], winners: &Partial, query: &Query) -> Partial {
+    scan_parts(frames, query, ScanKind::Winners(winners)).partial
 }
 
 /// Returns the query with only the measures that order its rows, and with `active` if it has that: visitors who are active now add rows.

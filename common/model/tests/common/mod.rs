@@ -19,8 +19,8 @@ use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::{Partial, PartialFacts};
 use tidemark_model::query::scan::{
-    RankedUrls, ScanContext, ScanResult, UrlSums, order_query, ranks_urls_by_bounds, ranks_urls_by_sums,
-    scan, scan_order_untruncated, scan_winners, winners,
+    RankedUrls, ScanResult, UrlSums, order_query, ranks_urls_by_bounds, ranks_urls_by_sums, scan,
+    scan_order_untruncated, scan_winners, winners,
 };
 use tidemark_model::query::{Field, Query};
 use tidemark_proto::v1;
@@ -119,7 +119,6 @@ impl Cluster {
 
     /// Merges the encoded partials of all nodes.
     pub fn partials(&self, query: &Query, reversed: bool) -> Partial {
-        let context = ScanContext::default();
         let mut merged = Partial::new(query);
         let mut nodes: Vec<usize> = (0..self.nodes).collect();
         if reversed {
@@ -146,9 +145,9 @@ impl Cluster {
                 };
             let shards = buckets.iter().map(Vec::as_slice);
             let ScanResult { mut partial } = if reversed && query.has_shard_local_groups() {
-                scan_as_a_node_does(shards, query, &context)
+                scan_as_a_node_does(shards, query)
             } else {
-                scan(shards, query, &context)
+                scan(shards, query)
             };
             if query.has_shard_local_groups() {
                 partial.truncate_to_limit(query);
@@ -213,7 +212,6 @@ pub fn fill(cluster: &mut Cluster, events: &[TestEvent], size: usize, order: &[p
 fn winners_by_url_sums<'a>(
     shards: impl Iterator<Item = &'a [Arc<Frame>]>,
     query: &Query,
-    context: &ScanContext,
 ) -> (RankedUrls, PartialFacts) {
     let sums = UrlSums::default();
     let mut known = ScanResult::new(query);
@@ -221,9 +219,9 @@ fn winners_by_url_sums<'a>(
         let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
         let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
         for &bucket in closed {
-            known.merge(&sums.add(&[bucket], query, context));
+            known.merge(&sums.add(&[bucket], query));
         }
-        let found = scan_order_untruncated(open, query, context);
+        let found = scan_order_untruncated(open, query);
         known.merge(&sums.add_scanned(&found, query));
     }
     (sums.winners(query).unwrap(), known.partial.facts)
@@ -233,26 +231,25 @@ fn winners_by_url_sums<'a>(
 fn scan_as_a_node_does<'a>(
     shards: impl Iterator<Item = &'a [Arc<Frame>]> + Clone,
     query: &Query,
-    context: &ScanContext,
 ) -> ScanResult {
     let mut order = ScanResult::new(&order_query(query));
     for buckets in shards.clone() {
         let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
-        order.merge(&scan_order_untruncated(&buckets, query, context));
+        order.merge(&scan_order_untruncated(&buckets, query));
     }
     let second_pass = |winners: &Partial| {
         let mut partial = Partial::new(query);
         for buckets in shards.clone() {
             let buckets: Vec<&Frame> = buckets.iter().map(Arc::as_ref).collect();
             let (closed, open) = buckets.split_at(buckets.len().saturating_sub(1));
-            partial.merge(&scan_winners(open, winners, query, context));
-            partial.merge(&scan_winners(closed, winners, query, context));
+            partial.merge(&scan_winners(open, winners, query));
+            partial.merge(&scan_winners(closed, winners, query));
         }
         partial
     };
     let (mut winners, facts) = winners(order, query);
     if ranks_urls_by_sums(query) {
-        let (RankedUrls { rows, others, .. }, known) = winners_by_url_sums(shards.clone(), query, context);
+        let (RankedUrls { rows, others, .. }, known) = winners_by_url_sums(shards.clone(), query);
         assert_eq!(known, facts);
         if !ranks_urls_by_bounds(query) {
             winners = rows;

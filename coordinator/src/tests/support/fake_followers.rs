@@ -8,7 +8,7 @@ use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{KeptPartial, Partial};
-use tidemark_model::query::scan::{ScanContext, scan};
+use tidemark_model::query::scan::scan;
 use tidemark_proto::v1;
 
 #[derive(Default)]
@@ -77,5 +77,5 @@ fn scan_blocks(blocks: &[v1::Block], shards: &[u32], query: &Query, rules: &Shar
     }
     let mut all_rows = query.clone();
     all_rows.has_spread_urls = true;
-    scan(buckets.iter().map(Vec::as_slice), &all_rows, &ScanContext::default()).partial
+    scan(buckets.iter().map(Vec::as_slice), &all_rows).partial
 }

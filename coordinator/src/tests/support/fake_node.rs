@@ -15,7 +15,7 @@ use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, ScanResult, scan};
+use tidemark_model::query::scan::{ScanResult, scan};
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::MAX_MEMBER_MESSAGE_BYTES;
 use tidemark_proto::encoded::EncodedBatch;
@@ -207,7 +207,7 @@ impl FakeNodeState {
         let answered: Vec<u32> =
             request.shards.iter().copied().filter(|shard| !lacks.contains(shard)).collect();
         let buckets: Vec<Vec<Arc<Frame>>> = answered.iter().map(|&shard| self.buckets(shard)).collect();
-        let ScanResult { partial } = scan(buckets.iter().map(Vec::as_slice), &query, &ScanContext::default());
+        let ScanResult { partial } = scan(buckets.iter().map(Vec::as_slice), &query);
         v1::PartialReply {
             removes_parameters,
             partial: Some(partial.to_wire()),

@@ -19,7 +19,7 @@ use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::query::corrections::Corrections;
-use tidemark_model::query::scan::{ScanContext, ranges_of};
+use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Query, StoredUrls};
 use tidemark_proto::v1::{self, Cause};
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, MAX_QUERIES_PER_CALL, MAX_STAMPED_RANGES};
@@ -207,10 +207,6 @@ impl Inner {
         );
         query.lacks_shards = shards.len() < self.rules.shards.get() as usize;
         schema_mismatch::check_measures(&request.measures, &self.rules.schema, &self.id)?;
-        let scan_context = ScanContext {
-            share: 10_000 / (2 * self.rules.shards.get()),
-            shares_totals: request.shares_totals,
-        };
         let lacks_blocks = self.resources.unreadable.has_any();
         let is_kept = gaps.is_empty() && !lacks_blocks;
         if replacement > 0 {
@@ -231,7 +227,7 @@ impl Inner {
             shards: Arc::clone(shards),
             part_readers: PartReaders::new(&query, request.shares_parts),
             query,
-            scan_context,
+            shares_totals: request.shares_totals,
             repetition: repetition.filter(|_| is_kept),
             steps: steps.clone(),
         };

@@ -17,7 +17,7 @@ use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::partial::{Growth, KeptPartial, TooManyRows};
-use tidemark_model::query::scan::{ScanContext, ScanResult};
+use tidemark_model::query::scan::ScanResult;
 use tidemark_server::work::budget::Reservation;
 
 /// Approximate size of the positions in one shard.
@@ -27,7 +27,6 @@ const COPIED_BYTES: std::ops::Range<usize> = (128 << 10)..(8 << 20);
 
 pub(super) struct KeptQuery {
     pub(super) query: Query,
-    context: ScanContext,
     /// Start of the window of `active` in the total.
     window: EventTime,
     pub(super) cursor: Arc<Cursor>,
@@ -68,11 +67,10 @@ impl Total {
 }
 
 impl KeptQuery {
-    pub(super) fn new(query: &Query, context: &ScanContext, cursor: Arc<Cursor>) -> Self {
+    pub(super) fn new(query: &Query, cursor: Arc<Cursor>) -> Self {
         let days = whole_days(query, &cursor.history);
         Self {
             query: query.clone(),
-            context: context.clone(),
             window: window_start(query.as_of),
             cursor,
             days,
@@ -90,7 +88,6 @@ impl KeptQuery {
         let total = self.total.as_ref().filter(|_| is_useful)?;
         Some(Self {
             query: self.query.clone(),
-            context: self.context.clone(),
             window: self.window,
             cursor: Arc::clone(&self.cursor),
             days: self.days.clone(),
@@ -176,7 +173,7 @@ impl KeptQuery {
     }
 
     fn restarted(&self, query: &Query) -> Self {
-        Self::new(query, &self.context, Arc::clone(&self.cursor))
+        Self::new(query, Arc::clone(&self.cursor))
     }
 
     fn drop_unknown(&mut self, tick: &Tick) {
@@ -233,10 +230,10 @@ impl KeptQuery {
         self.version = 0;
         // Outside of the range, a row ends with its last active visitor.
         let keeps_rows = (self.query.from..self.window).contains(&earlier) && self.can_read_alone(&span);
-        let Self { query, context, total, .. } = self;
+        let Self { query, total, .. } = self;
         let partial = &mut total.as_mut().filter(|_| keeps_rows)?.partial;
         if partial.lacks_visitors(query) {
-            tick.read_window(query, |frame| partial.recall_visitors(frame, query, context, allowance))?;
+            tick.read_window(query, |frame| partial.recall_visitors(frame, query, allowance))?;
         }
         partial.move_window(query, growth);
         Some(())
@@ -266,7 +263,7 @@ impl KeptQuery {
             return None;
         }
         self.version = 0;
-        Some(total.partial.scan(&frames, &self.query, &self.context, allowance))
+        Some(total.partial.scan(&frames, &self.query, allowance))
     }
 }
 

@@ -91,10 +91,7 @@ impl QueryExecutor {
         shards: &Arc<[ShardReader]>,
         ctx: &Arc<QueryContext>,
     ) -> Result<Option<NodeAnswer>, QueryRefused> {
-        entry
-            .state
-            .kept
-            .get_or_insert_with(|| KeptQuery::new(&ctx.query, &ctx.scan_context, Arc::clone(&tick.cursor)));
+        entry.state.kept.get_or_insert_with(|| KeptQuery::new(&ctx.query, Arc::clone(&tick.cursor)));
         let shared = Arc::clone(&entry.entry);
         let update = Update { entry, ctx: Arc::clone(ctx), shards: Arc::clone(shards) };
         let drops_rows = ctx.query.has_shard_local_groups();

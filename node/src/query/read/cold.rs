@@ -61,7 +61,7 @@ impl ColdRequests {
         let mut request = ColdRequest::of_query(query, days);
         request.limit_to(times);
         request.shards = self.shards.clone().filter(|_| !self.is_read_once(segment));
-        request.shares_totals = request.shards.is_some() && self.ctx.scan_context.shares_totals;
+        request.shares_totals = request.shards.is_some() && self.ctx.shares_totals;
         match &self.pass {
             ReadPass::Everything | ReadPass::Live => {}
             ReadPass::UrlSums(_) => {

@@ -14,7 +14,6 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, Clock as _};
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::ScanContext;
 use tidemark_proto::v1;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_server::explain::Step;
@@ -30,7 +29,7 @@ async fn ask(node: &TaskContext, shards: &[ShardHandle], query: &Query) -> (usiz
         shards: shards.iter().map(ShardHandle::reader).collect(),
         query: query.clone(),
         part_readers: PartReaders::Owners,
-        scan_context: ScanContext::default(),
+        shares_totals: false,
         repetition: None,
         steps: Step::default(),
     };

@@ -26,7 +26,7 @@ use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::{ScanContext, scan};
+use tidemark_model::query::scan::scan;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
 
@@ -51,7 +51,7 @@ fn context(version: u64) -> QueryContext {
     QueryContext {
         query: Query::parse(&wire, &Schema::default(), now()).unwrap(),
         part_readers: PartReaders::Owners,
-        scan_context: ScanContext::default(),
+        shares_totals: false,
         span: crate::query::spans::ALL_TIME,
         now: now(),
         committed: Arc::new((0..version).fold(CommitSnapshot::default(), |committed, _| committed.loaded())),
@@ -72,7 +72,7 @@ async fn views(shard: &ShardHandle) -> u64 {
         Some(view) => view,
         None => shard.view(Arc::new(context(10)), PATIENCE).await.unwrap(),
     };
-    let open = scan([view.open.as_slice()], &query, &ScanContext::default());
+    let open = scan([view.open.as_slice()], &query);
     let answer = answer(open.partial, &query, now());
     answer.rows.first().map_or(0, |row| match row.values[0].kind {
         Some(Kind::Integer(views)) => views,

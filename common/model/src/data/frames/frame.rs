@@ -85,8 +85,10 @@ pub(crate) enum FrameOrigin {
     Changes,
     /// Committed events of one or more shards ([`ClosedTable`]).
     Closed,
-    /// Loaded from a stored file. It has no coverage.
+    /// Loaded from a stored table or cold table. It has no coverage.
     Segment,
+    /// The same for a file of rows, which has the values beyond a limit as `(other)`.
+    RowFile,
 }
 
 impl Frame {
@@ -103,7 +105,7 @@ impl Frame {
             FrameOrigin::Memory | FrameOrigin::Changes | FrameOrigin::Closed => {
                 FrameColumns::of_events(&schema)
             }
-            FrameOrigin::Segment => FrameColumns::of_measures(&schema),
+            FrameOrigin::Segment | FrameOrigin::RowFile => FrameColumns::of_measures(&schema),
         };
         Self {
             start,

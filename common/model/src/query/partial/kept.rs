@@ -11,7 +11,7 @@ use crate::data::frames::frame::Frame;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::time::{EventTime, Granularity};
 use crate::query::Query;
-use crate::query::scan::{RowScan, ScanContext, ScanKind};
+use crate::query::scan::{RowScan, ScanKind};
 use hashbrown::HashTable;
 use std::mem::{replace, take};
 
@@ -115,16 +115,10 @@ impl KeptPartial {
     }
 
     /// Adds further events. Also returns the numbers of their values.
-    pub fn scan(
-        &mut self,
-        frames: &[&Frame],
-        query: &Query,
-        context: &ScanContext,
-        allowance: &Allowance,
-    ) -> Growth {
+    pub fn scan(&mut self, frames: &[&Frame], query: &Query, allowance: &Allowance) -> Growth {
         let known_frames = take(&mut self.rows.facts.rollups_from_memory);
         self.rows.readers.moved = Some(Vec::new());
-        let mut growth = self.run(RowScan::new(ScanKind::All, query, context, allowance), frames);
+        let mut growth = self.run(RowScan::new(ScanKind::All, query, allowance), frames);
         growth.readers = self.rows.readers.moved.take().unwrap_or_default();
         for (column, gains) in self.rows.measures.iter_mut().zip(&growth.measures) {
             for (at, &row) in growth.rows.iter().enumerate() {
@@ -171,16 +165,10 @@ impl KeptPartial {
     }
 
     /// Notes the times of the active visitors in a frame whose events the rows already have.
-    pub fn recall_visitors(
-        &mut self,
-        frame: &Frame,
-        query: &Query,
-        context: &ScanContext,
-        allowance: &Allowance,
-    ) {
+    pub fn recall_visitors(&mut self, frame: &Frame, query: &Query, allowance: &Allowance) {
         let facts = take(&mut self.rows.facts);
         self.visitors.get_or_insert_default();
-        self.run(RowScan::new(ScanKind::Active, query, context, allowance), &[frame]);
+        self.run(RowScan::new(ScanKind::Active, query, allowance), &[frame]);
         self.rows.facts = facts;
     }
 

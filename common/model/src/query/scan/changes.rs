@@ -2,7 +2,7 @@
 //!
 //! Invariant: the earlier result merged with this one equals a new scan of everything.
 
-use super::{RowScan, ScanContext, ScanKind, ScanResult};
+use super::{RowScan, ScanKind, ScanResult};
 use crate::data::allowance::Allowance;
 use crate::data::frames::frame::{Frame, FramePosition};
 use crate::query::Query;
@@ -10,14 +10,9 @@ use crate::query::Query;
 /// Reads everything but `active` of the events after a position. Returns no result if there are none.
 ///
 /// Returns `None` if the whole frame must be read again, because it was rebuilt.
-pub fn scan_changes(
-    frame: &Frame,
-    position: &FramePosition,
-    query: &Query,
-    context: &ScanContext,
-) -> Option<Vec<ScanResult>> {
+pub fn scan_changes(frame: &Frame, position: &FramePosition, query: &Query) -> Option<Vec<ScanResult>> {
     let unlimited = Allowance::default();
-    let mut scan = RowScan::new(ScanKind::WithoutActive, query, context, &unlimited);
+    let mut scan = RowScan::new(ScanKind::WithoutActive, query, &unlimited);
     let has_changes = scan.add_changes(frame, position)?;
     Some(if has_changes { vec![scan.finish()] } else { Vec::new() })
 }

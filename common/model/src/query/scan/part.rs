@@ -1,12 +1,11 @@
 //! Parts of an answer that a frame contributes to.
 
-use super::result::{ScanContext, ScanResult};
+use super::result::ScanResult;
 use crate::data::frames::cardinality::OTHER_ID;
 use crate::data::frames::frame::{Frame, FrameOrigin, SiteRows};
 use crate::data::schema::Aggregate;
 use crate::data::web::canonical::site_name;
 use crate::query::{Field, Filter, Query, QueryColumn, SiteSelection};
-use hashbrown::HashSet;
 use std::cell::OnceCell;
 
 /// Contribution of a frame to one step and period of the answer.
@@ -87,7 +86,8 @@ pub(super) fn parts_of<'a>(frames: &[&'a Frame], query: &Query) -> Vec<Part<'a>>
             );
         }
         // Segments have no log of active visitors.
-        if frame.origin != FrameOrigin::Segment && active_from.is_some_and(|from| frame.start() >= from) {
+        let is_stored = matches!(frame.origin, FrameOrigin::Segment | FrameOrigin::RowFile);
+        if !is_stored && active_from.is_some_and(|from| frame.start() >= from) {
             let has_noted_facts = parts.len() > already;
             let part = Part::new(frame, query.step_of(start), Period::Active);
             parts.push(Part { has_noted_facts, ..part });
@@ -108,7 +108,7 @@ pub(super) fn selected_sites<'a>(frame: &'a Frame, query: &Query) -> Vec<SiteRow
     sites
 }
 
-pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, scanned: &mut ScanResult) {
+pub(super) fn note_facts(part: &Part<'_>, query: &Query, scanned: &mut ScanResult) {
     if part.has_noted_facts {
         return;
     }
@@ -119,7 +119,9 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
         FrameOrigin::Memory | FrameOrigin::Closed => {
             facts.rollups_from_memory += u64::from(!sites.is_empty());
         }
-        FrameOrigin::Segment => facts.rollups_from_history += u64::from(!sites.is_empty()),
+        FrameOrigin::Segment | FrameOrigin::RowFile => {
+            facts.rollups_from_history += u64::from(!sites.is_empty())
+        }
         // The frame itself counts for that.
         FrameOrigin::Changes => {}
     }
@@ -127,9 +129,10 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
         scanned.partial.facts.rows_scanned += site.len() as u64;
         scanned.partial.facts.note_spelling(site.name);
         let facts = &mut scanned.partial.facts;
-        if frame.origin == FrameOrigin::Segment {
+        // A file of rows does not record which dimensions were capped. Elsewhere, `(other)` is an ordinary text.
+        if frame.origin == FrameOrigin::RowFile {
             for name in query.dimensions() {
-                if was_cut(site, name, query, context) {
+                if has_other(site, name) {
                     facts.capped.insert(name.to_owned());
                 }
             }
@@ -145,16 +148,10 @@ pub(super) fn note_facts(part: &Part<'_>, query: &Query, context: &ScanContext, 
     }
 }
 
-/// Returns whether stored rows may have values beyond a limit as `(other)`. Files of rows do not record that, and it is an ordinary text as well.
-fn was_cut(site: &SiteRows<'_>, dimension: &str, query: &Query, context: &ScanContext) -> bool {
-    let Some(dimension) = site.frame.schema.dimension_index(dimension) else { return false };
-    let ids = site.dimension_ids(dimension);
-    if !ids.contains(&OTHER_ID) {
-        return false;
-    }
-    let values: HashSet<u32> = ids.iter().copied().filter(|&id| id > OTHER_ID).collect();
-    // All shards together had as many values as the limit, so some have more than their share. Filters may leave out most values.
-    values.len() >= context.share as usize || !query.filters.is_empty()
+/// Returns whether some rows have `(other)` as the value of a dimension.
+fn has_other(site: &SiteRows<'_>, dimension: &str) -> bool {
+    let dimension = site.frame.schema.dimension_index(dimension);
+    dimension.is_some_and(|dimension| site.dimension_ids(dimension).contains(&OTHER_ID))
 }
 
 #[cfg(test)]
@@ -162,29 +159,26 @@ mod tests {
     use super::super::test_frames::{frame, query};
     use super::*;
     use crate::data::frames::column::Column;
-    use tidemark_proto::v1;
 
-    #[test]
-    fn an_ordinary_text_other_in_stored_rows_is_no_sign_of_the_limit() {
+    fn capped(origin: FrameOrigin, countries: [u32; 3]) -> Vec<String> {
         let mut frame = frame(&[("/a", 7, 1), ("/b", 8, 1), ("/c", 9, 1)]);
+        frame.origin = origin;
         let country = frame.schema.dimension_index("country").unwrap();
         let mut ids = Column::default();
-        ids.extend([OTHER_ID, 2, 3].into_iter().map(u64::from));
+        ids.extend(countries.into_iter().map(u64::from));
         std::sync::Arc::make_mut(&mut frame.columns).dimensions[country] = ids;
-        let by_country = Query { group_by: vec![Field::Dimension("country".to_owned())], ..query(10) };
-        let capped = |query: &Query, share: u32| {
-            let context = ScanContext { share, ..ScanContext::default() };
-            let mut scanned = ScanResult::new(query);
-            for part in &parts_of(&[&frame], query) {
-                note_facts(part, query, &context, &mut scanned);
-            }
-            !scanned.partial.facts.capped.is_empty()
-        };
-        assert!(!capped(&by_country, 3), "two countries are far from a limit");
-        assert!(capped(&by_country, 2));
-        let filter = v1::Filter { dimension: "url".into(), r#in: vec!["/a".into()], ..v1::Filter::default() };
-        let wire = v1::Query { filters: vec![filter], ..by_country.to_wire() };
-        let of_a_page = Query::parse(&wire, &frame.schema, by_country.as_of).unwrap();
-        assert!(capped(&of_a_page, 3), "the filter may have left out the other countries");
+        let query = Query { group_by: vec![Field::Dimension("country".to_owned())], ..query(10) };
+        let mut scanned = ScanResult::new(&query);
+        for part in &parts_of(&[&frame], &query) {
+            note_facts(part, &query, &mut scanned);
+        }
+        scanned.partial.facts.capped.into_iter().collect()
+    }
+
+    #[test]
+    fn other_means_capped_only_in_a_file_of_rows() {
+        assert_eq!(capped(FrameOrigin::RowFile, [OTHER_ID, 2, 3]), ["country"]);
+        assert!(capped(FrameOrigin::RowFile, [2, 3, 4]).is_empty());
+        assert!(capped(FrameOrigin::Segment, [OTHER_ID, 2, 3]).is_empty());
     }
 }

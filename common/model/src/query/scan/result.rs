@@ -1,17 +1,8 @@
-//! Context and result of scans.
+//! Result of scans.
 
 use crate::data::allowance::Allowance;
 use crate::query::Query;
 use crate::query::partial::Partial;
-
-/// Input of a scan beside the query.
-#[derive(Clone, Debug, Default)]
-pub struct ScanContext {
-    /// Stored rows with `(other)` and at least this many values count as capped. It is a shard's share of the limit on values in such rows.
-    pub share: u32,
-    /// The reader of the first shard adds totals that have no shards, and all other readers leave their events out.
-    pub shares_totals: bool,
-}
 
 /// Result of a scan.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@
 use super::lists::ListTargets;
 use super::part::{Part, Period, note_facts, parts_of};
 use super::readers;
-use super::result::{ScanContext, ScanResult};
+use super::result::ScanResult;
 use super::rows::SiteScan;
 use super::selection::{candidates, passing, without_hidden};
 use crate::data::allowance::{Allowance, Stopped};
@@ -40,7 +40,6 @@ pub enum ScanKind<'a> {
 pub struct RowScan<'a> {
     kind: ScanKind<'a>,
     pub(super) query: &'a Query,
-    context: &'a ScanContext,
     pub(crate) allowance: &'a Allowance,
     scanned: ScanResult,
     /// By measure of the partial.
@@ -51,27 +50,14 @@ pub struct RowScan<'a> {
 
 impl<'a> RowScan<'a> {
     /// Starts a scan.
-    pub fn new(
-        kind: ScanKind<'a>,
-        query: &'a Query,
-        context: &'a ScanContext,
-        allowance: &'a Allowance,
-    ) -> Self {
+    pub fn new(kind: ScanKind<'a>, query: &'a Query, allowance: &'a Allowance) -> Self {
         let mut scanned = ScanResult::within(query, allowance);
         if let ScanKind::Winners(winners) = kind
             && let Ok(rows) = winners.with_fixed_rows(query.empty_columns(), allowance)
         {
             scanned.partial = rows;
         }
-        Self {
-            kind,
-            query,
-            context,
-            allowance,
-            pending: scanned.partial.pending_hashes(),
-            scanned,
-            log: None,
-        }
+        Self { kind, query, allowance, pending: scanned.partial.pending_hashes(), scanned, log: None }
     }
 
     /// Reads frames, of any shards.
@@ -126,7 +112,7 @@ impl<'a> RowScan<'a> {
             }
         }
         if !matches!(self.kind, ScanKind::Winners(_)) {
-            note_facts(part, query, self.context, &mut self.scanned);
+            note_facts(part, query, &mut self.scanned);
         } else if !part.has_noted_facts {
             let rows: usize = part.sites(query).iter().map(SiteRows::len).sum();
             self.scanned.partial.facts.rows_scanned += rows as u64;
@@ -231,7 +217,7 @@ mod tests {
             v1::Filter { dimension: "url".into(), not_prefix: Some("/o".into()), ..Default::default() };
         let wire = v1::Query { filters: vec![filter], ..query(5).to_wire() };
         let query = Query::parse(&wire, &frame.schema, now()).unwrap();
-        let partial = scan_all(&[&frame], &query, &ScanContext::default()).partial;
+        let partial = scan_all(&[&frame], &query).partial;
         let views: Vec<_> = partial.url_numbers().map(|(_, _, url, views)| (url, views)).collect();
         assert_eq!(views, [("/b", ROWS_AT_ONCE as u64 - 1), ("/a", 5)]);
     }

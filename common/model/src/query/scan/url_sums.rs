@@ -7,7 +7,7 @@
 //! The same holds if sources leave out their smallest sums, unless the first URLs are in all of them, and far enough ahead.
 
 use super::part::{Part, Period, note_facts, parts_of};
-use super::result::{ScanContext, ScanResult};
+use super::result::ScanResult;
 use super::selection::{candidates, passing};
 use crate::data::allowance::{Allowance, MemoryMeter};
 use crate::data::blocks::hot_keys::url_of;
@@ -179,7 +179,7 @@ impl UrlSums {
     }
 
     /// Adds some frames of a shard. Returns their facts.
-    pub fn add(&self, frames: &[&Frame], query: &Query, context: &ScanContext) -> ScanResult {
+    pub fn add(&self, frames: &[&Frame], query: &Query) -> ScanResult {
         let mut scanned = ScanResult::within(query, &self.allowance);
         for part in parts_of(frames, query) {
             for site in part.sites(query) {
@@ -202,7 +202,7 @@ impl UrlSums {
                 }
                 self.add_pages(part.step, site, sums);
             }
-            note_facts(&part, query, context, &mut scanned);
+            note_facts(&part, query, &mut scanned);
         }
         scanned
     }
@@ -507,7 +507,7 @@ mod tests {
         let sums = UrlSums::default();
         std::thread::scope(|scope| {
             for _ in 0..4 {
-                scope.spawn(|| sums.add(&[&frame], &query(3), &ScanContext::default()));
+                scope.spawn(|| sums.add(&[&frame], &query(3)));
             }
         });
         // Ties are broken by name.
@@ -524,7 +524,7 @@ mod tests {
                     urls.iter().map(|&(url, views)| (url, page_hash("s", url), views)).collect();
                 let frames = [Arc::new(frame(&rows))];
                 sums.note_left_out(&frames, frames[0].start(), 2, &query(1));
-                sums.add(&[&frames[0]], &query(1), &ScanContext::default());
+                sums.add(&[&frames[0]], &query(1));
             }
             sums.winners(&query(1)).unwrap().is_exact
         };
@@ -538,7 +538,7 @@ mod tests {
     fn urls_that_share_a_hash_are_separate() {
         let sums = UrlSums::default();
         let frame = frame(&[("/a", 7, 5), ("/b", 7, 6)]);
-        sums.add(&[&frame], &query(2), &ScanContext::default());
+        sums.add(&[&frame], &query(2));
         assert_eq!(names(&sums, 2), [("/b".to_owned(), 6), ("/a".to_owned(), 5)]);
     }
 
@@ -546,7 +546,7 @@ mod tests {
     fn more_urls_than_the_limit_are_refused_and_as_many_are_not() {
         let sums = UrlSums { limit: 2, ..UrlSums::default() };
         let add = |urls: &[(&str, u64, u64)]| {
-            sums.add(&[&frame(urls)], &query(2), &ScanContext::default());
+            sums.add(&[&frame(urls)], &query(2));
             sums.check()
         };
         assert_eq!(add(&[("/a", 7, 1), ("/b", 8, 1)]), Ok(()));
@@ -563,7 +563,7 @@ mod tests {
         let mut later = frame(&[("/a#3", 9, 2)]);
         later.start = later.start.next();
         let sums = UrlSums::default();
-        sums.add(&[&earlier, &later], &query, &ScanContext::default());
+        sums.add(&[&earlier, &later], &query);
         let winners = sums.winners(&query).unwrap();
         let first = earlier.start.as_unix_seconds();
         let of_first = winners.rows.url_numbers().filter(|(step, ..)| *step == first);

@@ -101,9 +101,10 @@ impl<'a> FrameRead<'a> {
         keep: Option<RowFilter<'a>>,
         allowance: &Allowance,
     ) -> Result<Self, SegmentError> {
+        let builder = FrameBuilder::new(Arc::clone(&plan.projection.schema), plan.segment.head.shards, keep);
         Ok(Self {
             collector: RowCollector::new(plan, fetched)?,
-            builder: FrameBuilder::new(Arc::clone(&plan.projection.schema), plan.segment.head.shards, keep),
+            builder: if plan.segment.table().is_some() { builder } else { builder.for_row_file() },
             memory: allowance.meter(),
             measured_bytes: 0,
         })

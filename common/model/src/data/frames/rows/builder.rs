@@ -135,13 +135,20 @@ pub struct FrameBuilder<'a> {
     schema: Arc<Schema>,
     shards: ShardCount,
     keep: Option<RowFilter<'a>>,
+    origin: FrameOrigin,
     buckets: BTreeMap<BucketStart, Frame>,
 }
 
 impl<'a> FrameBuilder<'a> {
     /// Makes a builder for rows of this schema. If `keep` is given, only rows and facts for which it returns true are included.
     pub fn new(schema: Arc<Schema>, shards: ShardCount, keep: Option<RowFilter<'a>>) -> Self {
-        Self { schema, shards, keep, buckets: BTreeMap::new() }
+        Self { schema, shards, keep, origin: FrameOrigin::Segment, buckets: BTreeMap::new() }
+    }
+
+    /// Marks the frames as those of a file of rows. A dimension with `(other)` in such a frame counts as capped.
+    #[must_use]
+    pub fn for_row_file(self) -> Self {
+        Self { origin: FrameOrigin::RowFile, ..self }
     }
 
     /// Adds rows.
@@ -193,7 +200,7 @@ impl<'a> FrameBuilder<'a> {
     fn frame(&mut self, start: BucketStart) -> &mut Frame {
         self.buckets
             .entry(start)
-            .or_insert_with(|| Frame::with_origin(start, Arc::clone(&self.schema), FrameOrigin::Segment))
+            .or_insert_with(|| Frame::with_origin(start, Arc::clone(&self.schema), self.origin))
     }
 
     /// Returns the positions of the included rows by bucket, ascending.
