@@ -3,7 +3,7 @@
 use crate::commands::query::name_remedy;
 use std::time::Duration;
 use tidemark_client::{ClientError, Dialer, QueryClient};
-use tidemark_compare::clusters::{ComparedCluster, NoEvents};
+use tidemark_compare::clusters::ComparedCluster;
 use tidemark_compare::{AnswerError, Coordinator};
 use tidemark_proto::v1;
 use tonic::Code;
@@ -50,15 +50,12 @@ impl ComparedCluster for Cluster {
         self.client.describe().await.map_err(|error| name_remedy(error, &self.address))
     }
 
-    async fn events(
-        &self,
-        request: v1::EventsRequest,
-    ) -> Result<Result<v1::EventsReply, NoEvents>, anyhow::Error> {
+    async fn events(&self, request: v1::EventsRequest) -> Result<Option<v1::EventsReply>, anyhow::Error> {
         let mut attempts = 1;
         loop {
             return match self.client.find_events(request.clone()).await {
-                Ok(reply) => Ok(Ok(reply)),
-                Err(ClientError::Other { code: Code::PermissionDenied, .. }) => Ok(Err(NoEvents::NotAllowed)),
+                Ok(reply) => Ok(Some(reply)),
+                Err(ClientError::Other { code: Code::PermissionDenied, .. }) => Ok(None),
                 Err(ClientError::Busy(_)) if attempts < MAX_ATTEMPTS => {
                     attempts += 1;
                     tokio::time::sleep(BUSY_RETRY).await;

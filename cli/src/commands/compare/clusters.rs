@@ -7,8 +7,8 @@ use crate::output;
 use crate::show::grid::{Align, Grid, clean};
 use anyhow::Context as _;
 use tidemark_compare::clusters::{
-    ClusterComparison, ClustersError, ClustersRequest, EventComparison, RowDifference, clusters_to_csv,
-    clusters_to_json, shown_number,
+    ClusterComparison, ClustersError, ClustersRequest, EVENTS_NOT_COMPARED, EventComparison, RowDifference,
+    clusters_to_csv, clusters_to_json, shown_number,
 };
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::time::Clock as _;
@@ -61,15 +61,14 @@ fn tables(comparison: &ClusterComparison, top: usize, width: Option<usize>) -> S
         text += &rows(comparison, top).draw(width);
     }
     match &comparison.events {
-        Some(Ok(events)) => {
+        Some(events) => {
             let [same, here, there] = [events.same, events.only_ours, events.only_theirs].map(thousands);
             text += &format!("events: {same} the same, {here} only here, {there} only there\n");
             if !events.listed.is_empty() {
                 text += &one_sided(events, top).draw(width);
             }
         }
-        Some(Err(reason)) => text += &format!("events: {}\n", reason.text()),
-        None => {}
+        None => text += &format!("events: {EVENTS_NOT_COMPARED}\n"),
     }
     text
 }
@@ -115,7 +114,7 @@ fn notes(comparison: &ClusterComparison) -> Vec<String> {
         notes.push(format!("only one cluster has {}", comparison.one_sided.join(", ")));
     }
     notes.extend(comparison.left_out.iter().cloned());
-    if let Some(Ok(events)) = &comparison.events {
+    if let Some(events) = &comparison.events {
         if events.other_ids > 0 {
             notes.push(format!(
                 "{} of the same events came through other producers",

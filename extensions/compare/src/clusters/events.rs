@@ -3,7 +3,7 @@
 //! Two events are the same if they have the same id. Ids derive from the blocks of a producer, so the same event has two ids if two
 //! producers sent it. Such events are the same if they have the same time, URL, kind and visitor.
 
-use super::{ClustersError, ComparedCluster, NoEvents};
+use super::{ClustersError, ComparedCluster};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::event_search::MAX_EVENTS;
@@ -107,12 +107,12 @@ fn time(stored: &v1::StoredEvent) -> EventTime {
     EventTime::from_unix_ms(stored.event.as_ref().map_or(0, |event| event.time_ms))
 }
 
-/// Compares the events of a range, the newest first.
+/// Compares the events of a range, the newest first. Returns `None` if a token is not valid for them.
 pub(super) async fn compare<C: ComparedCluster>(
     clusters: [&C; 2],
     site: &str,
     (from, to): (EventTime, EventTime),
-) -> Result<Result<EventComparison, NoEvents>, ClustersError<C::Error>> {
+) -> Result<Option<EventComparison>, ClustersError<C::Error>> {
     let request = v1::EventsRequest {
         site: site.to_owned(),
         from: from.to_string(),
@@ -123,10 +123,10 @@ pub(super) async fn compare<C: ComparedCluster>(
     let [mut ours, mut theirs] = clusters.map(|cluster| EventReader::new(cluster, request.clone()));
     let mut comparison = EventComparison::default();
     loop {
-        let newest = match (ours.newest().await?, theirs.newest().await?) {
-            (Ok(ours), Ok(theirs)) => ours.max(theirs),
-            (Err(reason), _) | (_, Err(reason)) => return Ok(Err(reason)),
-        };
+        let newest = ours.newest().await?.max(theirs.newest().await?);
+        if ours.is_refused || theirs.is_refused {
+            return Ok(None);
+        }
         let Some(newest) = newest else { break };
         if ours.read.max(theirs.read) > MAX_READ || ours.has_lost_rest() || theirs.has_lost_rest() {
             comparison.read_from = Some(newest);
@@ -138,7 +138,7 @@ pub(super) async fn compare<C: ComparedCluster>(
     }
     comparison.missing = ours.missing;
     comparison.missing.append(&mut theirs.missing);
-    Ok(Ok(comparison))
+    Ok(Some(comparison))
 }
 
 /// Reads the events of a cluster page by page.
@@ -147,22 +147,32 @@ struct EventReader<'a, C> {
     request: v1::EventsRequest,
     page: VecDeque<v1::StoredEvent>,
     has_more: bool,
+    /// The token is not valid for single events.
+    is_refused: bool,
     read: u64,
     missing: BTreeSet<String>,
 }
 
 impl<'a, C: ComparedCluster> EventReader<'a, C> {
     fn new(cluster: &'a C, request: v1::EventsRequest) -> Self {
-        Self { cluster, request, page: VecDeque::new(), has_more: true, read: 0, missing: BTreeSet::new() }
+        Self {
+            cluster,
+            request,
+            page: VecDeque::new(),
+            has_more: true,
+            is_refused: false,
+            read: 0,
+            missing: BTreeSet::new(),
+        }
     }
 
     /// Returns the time of the next event; `None` after the last one.
-    async fn newest(&mut self) -> Result<Result<Option<EventTime>, NoEvents>, ClustersError<C::Error>> {
+    async fn newest(&mut self) -> Result<Option<EventTime>, ClustersError<C::Error>> {
         while self.page.is_empty() && self.has_more {
             let reply = self.cluster.events(self.request.clone()).await.map_err(ClustersError::Failed)?;
-            let reply = match reply {
-                Ok(reply) => reply,
-                Err(reason) => return Ok(Err(reason)),
+            let Some(reply) = reply else {
+                self.is_refused = true;
+                break;
             };
             self.read += reply.events.len() as u64;
             self.missing.extend(reply.missing.into_iter().map(|missing| missing.reason).take(MAX_REASONS));
@@ -171,7 +181,7 @@ impl<'a, C: ComparedCluster> EventReader<'a, C> {
             self.request.before = reply.next;
             self.page = reply.events.into();
         }
-        Ok(Ok(self.page.front().map(time)))
+        Ok(self.page.front().map(time))
     }
 
     /// Reports if there are no further events because some are missing.
@@ -182,7 +192,7 @@ impl<'a, C: ComparedCluster> EventReader<'a, C> {
     /// Takes the events of a millisecond.
     async fn take(&mut self, at: EventTime) -> Result<Vec<v1::StoredEvent>, ClustersError<C::Error>> {
         let mut events = Vec::new();
-        while self.newest().await?.is_ok_and(|newest| newest == Some(at)) {
+        while self.newest().await? == Some(at) {
             events.extend(self.page.pop_front());
         }
         Ok(events)

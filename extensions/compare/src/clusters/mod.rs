@@ -1,4 +1,4 @@
-//! Differences between two clusters that have the same site, such as an old and a new version.
+//! Differences between two clusters that have the same site.
 //!
 //! The totals, the URLs and each dimension are compared one after the other, so the memory is that of two tables.
 
@@ -6,14 +6,14 @@ mod events;
 mod report;
 
 pub use events::{EventComparison, OneSidedEvent};
-pub use report::{clusters_to_csv, clusters_to_json, shown_number};
+pub use report::{EVENTS_NOT_COMPARED, clusters_to_csv, clusters_to_json, shown_number};
 
 use crate::numbers::{Coordinator, MAX_ROWS, NumbersError, Table, read_page, read_table, text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use tidemark_model::data::calendar::{Calendar, Timezone, TimezoneError};
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity, TimeError};
-use tidemark_model::query::{MAX_LIMIT, MAX_PARTS};
+use tidemark_model::query::MAX_PARTS;
 use tidemark_proto::v1;
 use v1::value::Kind;
 
@@ -29,20 +29,11 @@ pub trait ComparedCluster: Coordinator {
     /// Returns the dimensions and measures.
     fn describe(&self) -> impl Future<Output = Result<v1::Description, Self::Error>> + Send;
 
-    /// Finds single events, the newest first. The inner error is the reason for which the cluster does not show any.
+    /// Finds single events, the newest first. Returns `None` if the token is not valid for them.
     fn events(
         &self,
         request: v1::EventsRequest,
-    ) -> impl Future<Output = Result<Result<v1::EventsReply, NoEvents>, Self::Error>> + Send;
-}
-
-/// Reason for which a cluster shows no single events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NoEvents {
-    /// Its version has no search for events.
-    OldVersion,
-    /// The token is not valid for events.
-    NotAllowed,
+    ) -> impl Future<Output = Result<Option<v1::EventsReply>, Self::Error>> + Send;
 }
 
 /// Site and time range to compare.
@@ -126,8 +117,8 @@ pub struct ClusterComparison {
     pub left_out: Vec<String>,
     /// Reasons for which numbers are missing.
     pub missing: BTreeSet<String>,
-    /// Single events, or the reason that there are none.
-    pub events: Option<Result<EventComparison, NoEvents>>,
+    /// Single events, or `None` if a token is not valid for them.
+    pub events: Option<EventComparison>,
 }
 
 impl ClusterComparison {
@@ -145,14 +136,9 @@ impl ClusterComparison {
             ours.describe().await.map_err(ClustersError::Failed)?,
             theirs.describe().await.map_err(ClustersError::Failed)?,
         ];
-        let zones = [timezone_of(ours, request).await?, timezone_of(theirs, request).await?];
-        // The first release counts days in UTC, and does not name a time zone.
-        let is_old = [0, 1].map(|side: usize| zones[side].is_empty());
-        let [own_zone, _] = zones;
         let timezone = match &request.timezone {
-            _ if is_old.contains(&true) => "UTC".to_owned(),
             Some(zone) => zone.clone(),
-            None => own_zone,
+            None => timezone_of(ours, request).await?,
         };
         let range = Range::parse(request, &timezone, now)?;
         let common = Common::of(&schemas);
@@ -170,33 +156,27 @@ impl ClusterComparison {
         for dimension in ["", "url"].into_iter().chain(common.dimensions.iter().map(String::as_str)) {
             for measures in common.measures.chunks(MAX_PARTS) {
                 let query = range.query(&request.site, dimension, measures);
-                let sides = [(ours, is_old[0]), (theirs, is_old[1])];
-                comparison.add(sides, dimension, query, &range.calendar).await?;
+                comparison.add(clusters, dimension, query, &range.calendar).await?;
             }
         }
-        comparison.events = Some(events::compare(clusters, &request.site, (range.from, range.to)).await?);
+        comparison.events = events::compare(clusters, &request.site, (range.from, range.to)).await?;
         Ok(comparison)
     }
 
     /// Compares the rows of a dimension.
     async fn add<C: ComparedCluster>(
         &mut self,
-        sides: [(&C, bool); 2],
+        clusters: [&C; 2],
         dimension: &str,
         query: v1::Query,
         calendar: &Calendar,
     ) -> Result<(), ClustersError<C::Error>> {
         let mut tables = Vec::new();
-        for (cluster, is_old) in sides {
-            let table = if is_old {
-                read_page(cluster, query.clone()).await
-            } else {
-                read_table(cluster, query.clone(), MAX_ROWS).await
-            };
-            match table {
-                Ok(table) if !is_old || !is_cut(&table) => tables.push(table),
+        for cluster in clusters {
+            match read_table(cluster, query.clone(), MAX_ROWS).await {
+                Ok(table) => tables.push(table),
                 Err(NumbersError::Failed(error)) => return Err(ClustersError::Failed(error)),
-                Ok(_) | Err(_) => {
+                Err(_) => {
                     self.left_out.push(format!("{dimension} has too many values: compare a shorter range"));
                     return Ok(());
                 }
@@ -248,19 +228,10 @@ impl ClusterComparison {
     pub fn different_percent(&self) -> f64 {
         let part =
             |different: u64, all: u64| if all == 0 { 0.0 } else { different as f64 / all as f64 * 100.0 };
-        let events = self.events.as_ref().and_then(|events| events.as_ref().ok());
+        let events = self.events.as_ref();
         let events = events.map_or(0.0, |events| part(events.different(), events.different() + events.same));
         part(self.different, self.compared).max(events)
     }
-}
-
-/// Reports if an older version has cut a table. It returns at most [`MAX_LIMIT`] rows per time step, and does not say that there are more.
-fn is_cut(table: &Table) -> bool {
-    let mut steps: BTreeMap<&str, usize> = BTreeMap::new();
-    for row in &table.rows {
-        *steps.entry(text(row, 0)).or_default() += 1;
-    }
-    steps.values().any(|&rows| rows >= MAX_LIMIT)
 }
 
 /// Compares two numbers. A missing row has no events, so its counts are 0.
@@ -280,7 +251,7 @@ fn is_equal(ours: &Option<Kind>, theirs: &Option<Kind>) -> bool {
     }
 }
 
-/// Returns the time zone in which a cluster answers; an empty text if it does not name one.
+/// Returns the time zone in which a cluster answers.
 async fn timezone_of<C: ComparedCluster>(
     cluster: &C,
     request: &ClustersRequest,

@@ -1,22 +1,13 @@
 //! Comparisons of two clusters as JSON and CSV.
 
-use super::{ClusterComparison, EventComparison, NoEvents, OneSidedEvent, Pair};
+use super::{ClusterComparison, EventComparison, OneSidedEvent, Pair};
 use serde_json::{Value, json};
 use tidemark_coordinator::{CsvCell, CsvWriter};
 use tidemark_model::data::calendar::Calendar;
 use tidemark_proto::v1::value::Kind;
 
-impl NoEvents {
-    /// Returns the reason as a sentence.
-    pub fn text(self) -> &'static str {
-        match self {
-            Self::OldVersion => {
-                "one cluster has an older version without single events: only rows are compared"
-            }
-            Self::NotAllowed => "a token is not valid for single events: only rows are compared",
-        }
-    }
-}
+/// Reason for which a comparison has no single events.
+pub const EVENTS_NOT_COMPARED: &str = "a token is not valid for single events: only rows are compared";
 
 /// Formats a number; an absent one as an empty text.
 pub fn shown_number(number: &Option<Kind>) -> String {
@@ -53,9 +44,8 @@ pub fn clusters_to_json(comparison: &ClusterComparison, limit: usize) -> Value {
         "oneSided": comparison.one_sided,
         "leftOut": comparison.left_out,
         "events": match &comparison.events {
-            Some(Ok(events)) => events_json(events, &calendar(comparison), limit),
-            Some(Err(reason)) => json!({ "notCompared": reason.text() }),
-            None => Value::Null,
+            Some(events) => events_json(events, &calendar(comparison), limit),
+            None => json!({ "notCompared": EVENTS_NOT_COMPARED }),
         },
     })
 }
@@ -111,7 +101,7 @@ pub fn clusters_to_csv(comparison: &ClusterComparison) -> Vec<u8> {
         }
     }
     let calendar = calendar(comparison);
-    let events = comparison.events.iter().flatten().flat_map(|events| &events.listed);
+    let events = comparison.events.iter().flat_map(|events| &events.listed);
     for event in events {
         let (ours, theirs) = if event.is_ours { ("1", "0") } else { ("0", "1") };
         let time = calendar.format(event.time);

@@ -9,11 +9,12 @@ const NOW: &str = "2026-12-21T12:02:00Z";
 /// Event of a cluster: minutes before [`NOW`], URL, device, visitor and id.
 type Event = (i64, &'static str, &'static str, u64, u64);
 
-/// Cluster with some events. The first release has neither time zones nor single events.
+/// Cluster with some events.
 #[derive(Default)]
 struct Fake {
     events: Vec<Event>,
-    is_old: bool,
+    lacks_channel: bool,
+    refuses_events: bool,
     refuses_urls: bool,
     /// Its region, if another one answers for it.
     instead_of: &'static str,
@@ -59,15 +60,13 @@ impl Coordinator for Fake {
                 .chain(query.measures.iter().map(|_| value(Kind::Integer(count))))
                 .collect(),
         });
-        // A cluster refuses queries with too many groups. The first release cannot split them.
-        if self.is_old && query.group_by.contains(&"url".to_owned()) && self.refuses_urls {
-            assert!(query.filters.is_empty());
+        // A cluster refuses queries with too many groups.
+        if query.group_by.contains(&"url".to_owned()) && self.refuses_urls {
             return Err(AnswerError::TooLarge);
         }
-        let timezone = if self.is_old { String::new() } else { "Asia/Tokyo".to_owned() };
-        let limit = if self.is_old { 0 } else { 9_999 };
+        let timezone = "Asia/Tokyo".to_owned();
         let instead_of = self.instead_of.to_owned();
-        let facts = v1::Facts { complete: true, timezone, limit, instead_of, ..v1::Facts::default() };
+        let facts = v1::Facts { complete: true, timezone, limit: 9_999, instead_of, ..v1::Facts::default() };
         Ok(v1::Answer { columns: Vec::new(), rows: rows.collect(), facts: Some(facts) })
     }
 }
@@ -77,18 +76,15 @@ impl ComparedCluster for Fake {
         let measure =
             |name: &str, kind: &str| v1::MeasureDescription { name: name.into(), kind: kind.into() };
         let mut dimensions = vec!["device".to_owned()];
-        dimensions.extend((!self.is_old).then(|| "channel".to_owned()));
+        dimensions.extend((!self.lacks_channel).then(|| "channel".to_owned()));
         let measures = vec![measure("views", "count"), measure("bounces", "difference")];
         Ok(v1::Description { dimensions, measures, version: "1".into(), ..v1::Description::default() })
     }
 
     /// Returns one event per page, as a slow search does.
-    async fn events(
-        &self,
-        request: v1::EventsRequest,
-    ) -> Result<Result<v1::EventsReply, NoEvents>, Infallible> {
-        if self.is_old {
-            return Ok(Err(NoEvents::OldVersion));
+    async fn events(&self, request: v1::EventsRequest) -> Result<Option<v1::EventsReply>, Infallible> {
+        if self.refuses_events {
+            return Ok(None);
         }
         let [from, to] = [&request.from, &request.to].map(|text| EventTime::parse_rfc3339(text).unwrap());
         let mut events: Vec<&Event> =
@@ -113,7 +109,7 @@ impl ComparedCluster for Fake {
         let next = if at + 1 < events.len() { (at + 1).to_string() } else { String::new() };
         let events = stored.into_iter().collect();
         let missing = missing.into_iter().collect();
-        Ok(Ok(v1::EventsReply { events, next, missing, ..v1::EventsReply::default() }))
+        Ok(Some(v1::EventsReply { events, next, missing, ..v1::EventsReply::default() }))
     }
 }
 
@@ -139,7 +135,7 @@ async fn equal_clusters_have_no_difference() {
     );
     // 12:02 in London. The five minutes that are running are not compared.
     assert_eq!(comparison.to, "2026-12-21T21:00:00+09:00");
-    let events = comparison.events.unwrap().unwrap();
+    let events = comparison.events.unwrap();
     assert_eq!((events.same, events.other_ids, events.different(), events.missing.len()), (3, 0, 0, 0));
 }
 
@@ -174,7 +170,7 @@ async fn each_difference_is_listed_with_its_rows_and_events() {
         "20:50 device tv 1:",
     ];
     assert_eq!((rows, comparison.different), (expected.map(str::to_owned).to_vec(), 10));
-    let events = comparison.events.as_ref().unwrap().as_ref().unwrap();
+    let events = comparison.events.as_ref().unwrap();
     assert_eq!((events.same, events.other_ids, events.only_ours, events.only_theirs), (4, 1, 1, 1));
     let listed: Vec<(&str, bool)> = events.listed.iter().map(|event| (&*event.url, event.is_ours)).collect();
     assert_eq!(listed, [("/lost", true), ("/new", false)]);
@@ -191,34 +187,34 @@ async fn each_difference_is_listed_with_its_rows_and_events() {
 async fn events_that_one_cluster_no_longer_keeps_are_no_difference() {
     let short = Fake { kept: 60, ..fake(&SAME) };
     let comparison = compare(&fake(&SAME), &short, "").await;
-    let events = comparison.events.unwrap().unwrap();
+    let events = comparison.events.unwrap();
     assert_eq!((events.same, events.different(), events.read_from), (2, 0, Some(time_of(&SAME[2]))));
     assert_eq!(events.missing.into_iter().collect::<Vec<String>>(), ["not kept"]);
 }
 
 #[tokio::test]
-async fn an_older_cluster_is_compared_by_rows_in_utc() {
-    let old = Fake { is_old: true, ..fake(&SAME[..2]) };
-    let comparison = compare(&fake(&SAME), &old, "-7d").await;
-    assert_eq!(comparison.events, Some(Err(NoEvents::OldVersion)));
-    assert_eq!((comparison.step, comparison.timezone.as_str()), ("1d", "UTC"));
+async fn a_long_range_is_compared_by_finished_days_and_common_names() {
+    let other = Fake { lacks_channel: true, ..fake(&SAME[..2]) };
+    let comparison = compare(&fake(&SAME), &other, "-7d").await;
+    assert_eq!(comparison.step, "1d");
     // The day of today has not ended.
-    assert_eq!((comparison.to.as_str(), comparison.different), ("2026-12-21T00:00:00Z", 0));
+    assert_eq!((comparison.to.as_str(), comparison.different), ("2026-12-21T00:00:00+09:00", 0));
     assert_eq!(comparison.one_sided, ["channel"]);
 }
 
 #[tokio::test]
-async fn a_list_that_an_older_cluster_cuts_is_left_out() {
-    let urls: Vec<Event> = (0..MAX_LIMIT as u64)
-        .map(|id| (10, &*Box::leak(format!("/{id}").into_boxed_str()), "tv", 1, id))
-        .collect();
-    let old = Fake { is_old: true, ..fake(&urls) };
-    let comparison = compare(&fake(&urls), &old, "-1h").await;
-    assert_eq!((comparison.different, comparison.left_out.len()), (0, 1));
-    assert!(comparison.left_out[0].starts_with("url has too many values"), "{:?}", comparison.left_out);
-    let refusing = Fake { refuses_urls: true, is_old: true, ..fake(&SAME) };
+async fn only_rows_are_compared_without_the_right_to_single_events() {
+    let comparison = compare(&fake(&SAME), &Fake { refuses_events: true, ..fake(&SAME) }, "").await;
+    assert_eq!((comparison.compared, &comparison.events), (9, &None));
+    assert_eq!(clusters_to_json(&comparison, 3)["events"]["notCompared"], EVENTS_NOT_COMPARED);
+}
+
+#[tokio::test]
+async fn a_list_that_a_cluster_refuses_is_left_out() {
+    let refusing = Fake { refuses_urls: true, ..fake(&SAME) };
     let comparison = compare(&fake(&SAME), &refusing, "-1h").await;
     assert_eq!((comparison.different, comparison.left_out.len()), (0, 1));
+    assert!(comparison.left_out[0].starts_with("url has too many values"), "{:?}", comparison.left_out);
 }
 
 #[tokio::test]

@@ -180,7 +180,7 @@ impl Joined {
         let mut respelled = 0;
         let mut left_out = BTreeSet::new();
         for row in &numbers.rows {
-            // Earlier releases stored some pages under other names.
+            // A page may be stored under several spellings of its URL.
             let key = PageKey::of(&spelling.url(&row.url).unwrap_or_else(|| row.url.clone()));
             // A page has the URL that most of its readers saw.
             let name: &mut (u64, &str) = most.entry(key.clone()).or_default();
