@@ -165,8 +165,7 @@ async fn placement(to: &str, dial: &Dialer) -> anyhow::Result<v1::PlacementReply
         let reply = admin.placement(v1::PlacementRequest {}).await;
         let reply =
             reply.map_err(|status| anyhow::anyhow!("{to} is not a node: {}", status.message()))?.into_inner();
-        let is_old = reply.accepted_since_ms == 0;
-        if is_old || !reply.store.is_empty() {
+        if !reply.store.is_empty() {
             return Ok(reply);
         }
         // Without the store's name, all logs would seem new.
