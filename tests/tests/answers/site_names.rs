@@ -1,16 +1,21 @@
-//! A site has one name, and its events are found under all spellings that earlier releases have stored.
+//! A site has one name, and its events are found under all spellings that are stored.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use crate::forms::support::{clock, days_before, relax_timeouts, restart, until_files};
+use prost::Message as _;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tidemark_client::{Producer, ProducerConfig, QueryClient};
+use tidemark_client::QueryClient;
 use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::sharding::{ShardCount, page_hash};
+use tidemark_model::data::blocks::split::{SplitRules, split};
+use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::run;
-use tidemark_tests::traffic::history_support::DAY;
+use tidemark_tests::traffic::history_support::{DAY, send_blocks};
 
 const SHARDS: u32 = 8;
 
@@ -19,14 +24,32 @@ fn views(site: &str, url: &str, count: usize, time: EventTime) -> Vec<v1::Event>
     vec![v1::Event { site, url, time_ms: time.as_unix_ms(), ..v1::Event::default() }; count]
 }
 
-/// Sends blocks that have the sites as they are spelled.
+/// Returns a block with events of one page, under their site as it is spelled.
+fn block_as_spelled(seq: u64, events: &[v1::Event], now: EventTime) -> v1::Block {
+    let site = std::str::from_utf8(&events[0].site).unwrap();
+    let url = std::str::from_utf8(&events[0].url).unwrap();
+    // Splitting replaces a spelling by its name, so it gets a placeholder of the same length.
+    let placeholder = "x".repeat(site.len());
+    let mut events = events.to_vec();
+    for event in &mut events {
+        event.site = placeholder.clone().into();
+    }
+    let producer = ProducerId::from_u128(u128::MAX).to_wire();
+    let batch = v1::EventBatch { producer, seq, sealed_at_ms: now.as_unix_ms(), events };
+    let shards = ShardCount::new(SHARDS).unwrap();
+    let times = TimeRules { accept_late: Duration::MAX, ..TimeRules::default() };
+    let rules = SplitRules { schema: None, keep_params: &KeepParams::default(), times, shards };
+    let block = split(&batch, &rules, now).unwrap().blocks.remove(0);
+    let mut columns = v1::Columns::decode(block.columns).unwrap();
+    columns.dictionary = std::str::from_utf8(&columns.dictionary).unwrap().replace(&placeholder, site).into();
+    let shard = shards.shard_of(page_hash(site, url)).get();
+    v1::Block { shard, columns: columns.encode_to_vec().into(), ..block }
+}
+
 async fn send_as_spelled(cluster: &Cluster, events: Vec<v1::Event>, now: EventTime) {
-    let mut config = ProducerConfig::new(cluster.url(0));
-    config.keep_params = config.keep_params.with_sites_as_spelled();
-    let mut producer = Producer::connect(config, ProducerId::from_u128(u128::MAX)).await.unwrap();
-    let sent = events.len() as u64;
-    producer.send(events, now).await.unwrap();
-    assert_eq!(producer.finish().await.unwrap().accepted, sent);
+    let pages = events.chunk_by(|a, b| a.site == b.site && a.url == b.url);
+    let blocks = (1..).zip(pages).map(|(seq, events)| block_as_spelled(seq, events, now));
+    send_blocks(&cluster.url(0), blocks.collect()).await;
 }
 
 async fn get(cluster: &Cluster, path: &str) -> Value {

@@ -39,7 +39,6 @@ pub const MAX_RAW_URL_BYTES: usize = 16 * 1024;
 pub struct KeepParams {
     by_site: BTreeMap<String, BTreeSet<String>>,
     sources: Sources,
-    has_spelled_sites: bool,
 }
 
 impl KeepParams {
@@ -82,17 +81,6 @@ impl KeepParams {
     #[must_use]
     pub fn with_sources(self, sources: Sources) -> Self {
         Self { sources, ..self }
-    }
-
-    /// Returns rules that put events under their site as it is spelled, which stored blocks can have.
-    #[must_use]
-    pub fn with_sites_as_spelled(&self) -> Self {
-        Self { has_spelled_sites: true, ..self.clone() }
-    }
-
-    /// Returns the site that blocks have for an event.
-    pub(crate) fn site<'a>(&self, raw: &'a str) -> Result<Cow<'a, str>, Reason> {
-        if self.has_spelled_sites { site_spelling(raw) } else { site(raw) }
     }
 
     /// Returns the table of sources.

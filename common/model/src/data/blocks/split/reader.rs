@@ -11,7 +11,7 @@ use crate::data::events::sender_clock::ReceiverClock;
 use crate::data::frames::dictionary::{Dictionary, mix};
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
-use crate::data::web::canonical::{CanonicalUrl, KeepParams};
+use crate::data::web::canonical::{self, CanonicalUrl, KeepParams};
 use hashbrown::HashTable;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -193,8 +193,7 @@ impl<'a> BatchReader<'a> {
 
     fn reject(&mut self, index: u32, event: &EventRef<'_>, reason: Reason) {
         self.rejected.push(v1::Rejection { index, reason: reason.into(), ..v1::Rejection::default() });
-        let site =
-            std::str::from_utf8(event.site).ok().and_then(|site| self.rules.keep_params.site(site).ok());
+        let site = std::str::from_utf8(event.site).ok().and_then(|site| canonical::site(site).ok());
         let bucket = self.rules.times.receipt_bucket(self.time_of(event), self.sealed_at);
         let key = (site.unwrap_or_default().into_owned(), bucket, reason.into());
         *self.rejected_by.entry(key).or_default() += 1;
@@ -369,7 +368,7 @@ fn read_page<'a>(
 ) -> Result<CanonicalPage, Reason> {
     let site = match last_site {
         Some((last, canonical)) if *last == site => canonical,
-        _ => &last_site.insert((site, rules.keep_params.site(as_text(site)?)?)).1,
+        _ => &last_site.insert((site, canonical::site(as_text(site)?)?)).1,
     };
     let url = url_rule(site, as_text(url)?, rules.keep_params)?;
     let shard = rules.shards.shard_of(page_hash(site, &url.url));
