@@ -45,7 +45,7 @@ pub struct ReplayOptions {
     pub definition: Option<String>,
     /// Secret key for hashing visitors; see [`ParseOptions::salt`].
     pub salt: Option<Salt>,
-    /// Offset added to event times, in milliseconds: 0, or the result of [`shift_to_end_now`].
+    /// Offset added to event times, in milliseconds: 0, or the result of [`shift_lines_to_end_now`].
     pub shift_ms: i64,
     /// Speed of the replay.
     pub speed: Speed,
@@ -94,14 +94,6 @@ pub struct ReplayReport {
 
 /// Returns the offset, in milliseconds, that moves the newest event of these logs to the present. It is a multiple of the bucket length, so
 /// events of one bucket stay in one bucket.
-///
-/// # Errors
-/// If a log cannot be read.
-pub fn shift_to_end_now(paths: &[PathBuf], format: LogFormat, clock: &dyn Clock) -> anyhow::Result<i64> {
-    shift_lines_to_end_now(paths, ParseOptions::new(format, ""), clock)
-}
-
-/// Same as [`shift_to_end_now`], for lines that are parsed with these options.
 ///
 /// # Errors
 /// If a log cannot be read, or the definition of its format is invalid.

@@ -225,13 +225,6 @@ impl Ownership {
         lacking
     }
 
-    /// Returns the unreconciled peers that owned shards have yet to be compared with.
-    #[deprecated(note = "use `may_lack`")]
-    pub fn unreconciled_peers(&self) -> BTreeSet<NodeId> {
-        let owned = self.shards.iter().filter(|sync| sync.is_writer);
-        owned.flat_map(|sync| &sync.unreconciled).cloned().collect()
-    }
-
     /// Missing nodes, if there are as many as a shard has owners, and none otherwise.
     pub fn cut_off_from(&self) -> BTreeSet<NodeId> {
         let missing = self.missing();

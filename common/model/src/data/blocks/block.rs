@@ -14,8 +14,7 @@ use crate::data::events::properties::PropertiesColumn;
 use crate::data::frames::dictionary::hash_bytes;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
-use crate::data::web::canonical::{MAX_SITE_BYTES, fits_block, is_same_site, site_spelling};
-use crate::data::web::visits::is_mark;
+use crate::data::web::canonical::{MAX_SITE_BYTES, fits_block, site_spelling};
 use crate::data::wire::UintColumn;
 use bytes::Bytes;
 pub(crate) use columns_ref::ColumnsRef;
@@ -25,7 +24,6 @@ pub use head::{BlockHead, SMALL_BLOCK_BYTES, SMALL_BLOCK_EVENTS};
 pub use id::{BlockId, ProducerId};
 pub use joined::JoinedBlocks;
 pub(crate) use joined::JoinedMember;
-use std::collections::BTreeSet;
 use std::ops::Range;
 use tidemark_proto::v1;
 use tidemark_proto::v1::IgnoredWhy;
@@ -270,29 +268,6 @@ impl DecodedBlock {
             events: set(&mut column.plus_one.iter().map(|&value| value != 0)),
         });
         dimensions.chain(values).collect()
-    }
-
-    /// Returns the positions of the events of a visitor of a site, ascending.
-    pub fn events_of(&self, site: &str, visitor: u64) -> Vec<u32> {
-        let of_visitor = (0..)
-            .zip(&self.visitor)
-            .zip(&self.page)
-            .filter(|((_, event_visitor), _)| **event_visitor == visitor);
-        let of_site =
-            of_visitor.filter(|(_, page)| is_same_site(self.text(self.pages[**page as usize].site), site));
-        of_site.map(|((at, _), _)| at).collect()
-    }
-
-    /// Returns the times of a visitor's events.
-    pub fn times_of(&self, site: &str, visitor: u64) -> BTreeSet<i64> {
-        self.events_of(site, visitor).into_iter().map(|at| self.time_ms[at as usize]).collect()
-    }
-
-    /// Returns the positions of the marks of visits at these times.
-    pub fn marks_at(&self, site: &str, times: &BTreeSet<i64>) -> Vec<u32> {
-        let is_site = |at: &usize| is_same_site(self.text(self.pages[self.page[*at] as usize].site), site);
-        let at_times = (0..self.len()).filter(|&at| times.contains(&self.time_ms[at]));
-        at_times.filter(|&at| is_mark(self.text(self.kind[at]))).filter(is_site).map(|at| at as u32).collect()
     }
 
     /// Returns the event at a position, as a row.

@@ -7,7 +7,7 @@
 
 use crate::data::blocks::block::{DecodedBlock, MAX_BLOCK_COLUMNS, lengths_column};
 use crate::data::events::properties::PropertiesColumn;
-use crate::data::frames::shard::{ShardRules, assign_bucket};
+use crate::data::frames::shard::assign_bucket;
 use crate::data::time::BucketStart;
 use crate::data::wire::{id_column, uint_column};
 use bytes::Bytes;
@@ -63,12 +63,6 @@ impl BlockPart {
             events,
         });
         Self { events, rejected: rejected.collect() }
-    }
-
-    /// Earlier form of [`in_bucket`](Self::in_bucket). The part depends on no rules.
-    #[deprecated(note = "use `in_bucket`")]
-    pub fn of(block: &DecodedBlock, bucket: BucketStart, _: &ShardRules) -> Self {
-        Self::in_bucket(block, bucket)
     }
 
     /// Returns a whole block as a part.

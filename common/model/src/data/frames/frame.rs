@@ -198,11 +198,6 @@ impl Frame {
         self.site_names.iter()
     }
 
-    /// Returns the number of URLs of all sites.
-    pub fn url_count(&self) -> u64 {
-        self.pages.len() as u64
-    }
-
     /// Returns each site with its number of URLs, and of combinations of a URL and values of dimensions. The latter is an estimate beyond
     /// [`EXACT_MAX`](crate::data::frames::measure::unique::EXACT_MAX). This reads all rows.
     pub fn site_sizes(&self) -> impl Iterator<Item = (&str, u64, u64)> {

@@ -169,18 +169,6 @@ impl Shard {
         })
     }
 
-    /// Same as [`restore`](Self::restore), for a decoded block of this shard.
-    pub fn restore_decoded(
-        &mut self,
-        id: BlockId,
-        block: &DecodedBlock,
-        buckets: &dyn Fn(BucketStart) -> bool,
-    ) {
-        let mut scratch = self.scratch_pool.take();
-        self.apply_to_buckets(block, &mut scratch.apply, id, BlockOrigin::Replica, Some(buckets), &|_| false);
-        self.scratch_pool.give_back(scratch);
-    }
-
     /// Returns and resets the repeated events of a bucket, by site.
     pub fn take_duplicates(&mut self, start: BucketStart) -> BTreeMap<String, u64> {
         self.duplicates.remove(&start).unwrap_or_default()
