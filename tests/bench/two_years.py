@@ -51,7 +51,7 @@ def make_replacement(age: int) -> bytes:
     start = (int(time.time()) // 86_400 - age) * 86_400
     date, is_raw = datetime.datetime.fromtimestamp(start, datetime.UTC).date(), age <= RAW_DAYS
     message = history_pb2.Replacement(shard_count=64, writer="n0", attempt=age, committed_at_ms=start * 1_000, reason="compaction")
-    day = message.days.add(day_start_s=start, dimension_values=2**32 - 1, coverage=entry(f"coverage/{date}/{age:016x}", BUCKETS))
+    day = message.days.add(day_start_s=start, format=7, coverage=entry(f"coverage/{date}/{age:016x}", BUCKETS))
     for at in range(BUCKETS):
         bucket = day.buckets.add(bucket_start_s=start + 300 * at, through=TABLES_PER_BUCKET)
         for number in range(TABLES_PER_BUCKET if is_raw else 0):

@@ -88,7 +88,7 @@ async fn verify(data: &Path) {
 #[tokio::test]
 async fn a_new_cluster_stores_the_largest_schema_at_once_and_keeps_the_values_of_its_last_dimension() {
     let folder = tempfile::tempdir().unwrap();
-    let node = Single::start(folder.path(), FREE, &["--dimension-values", "2"]).await;
+    let node = Single::start(folder.path(), FREE, &[]).await;
     node.post(&["a", "b", "c", "d"]).await;
     let last = own_names(FREE).pop().unwrap();
     let answer = node.cold_answer(&last).await;

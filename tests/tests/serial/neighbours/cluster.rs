@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::churn::members::until;
-use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port, run};
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port};
 use tidemark_tests::clusters::secured::Secured;
 
 const BUDGET_MIB: u64 = 256;
@@ -75,9 +75,6 @@ impl SharedCluster {
             start(format!("node --id n{n} --listen {address} {storage} {common} {budget}"), READY_NODE)
         });
         self.processes = join_all(nodes).await;
-        // Coordinators of 0.4.0 have no budget.
-        let help = run(&["coordinator", "--help"]).await.stdout;
-        let budget = if String::from_utf8_lossy(&help).contains("--memory-budget") { &budget } else { "" };
         let limits =
             format!("--max-posts {MAX_POSTS} --max-subscriptions {MAX_SUBSCRIPTIONS} --ingest-timeout 20s");
         let coordinator = format!("coordinator --http {} {limits} {common} {budget}", self.coordinator);
