@@ -95,7 +95,7 @@ fn messages_comments_and_rules_name_only_existing_pages() {
     for extension in ["rs", "proto", "toml", "yml", "yaml", "json", "py", "js", "mjs", "ts", "tsx"] {
         collect(&repository(), extension, &mut files);
     }
-    // These tests make up pages, and ask for old names.
+    // These tests make up pages.
     files.retain(|file| !file.ends_with(file!()) && !file.ends_with("cli/tests/manual.rs"));
     let mut missing = Vec::new();
     for file in files {

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_site_does_not_see_what_an_earlier_release_kept_of_other_tokens() {
+    fn a_site_does_not_see_stored_refusals_of_other_tokens() {
         let site = "b.example".to_owned();
         let reason = v1::Reason::SiteNotAllowed.into();
         let reply = v1::ListRefusedReply {

@@ -11,7 +11,7 @@ use tidemark_server::net::link::Connect;
 
 /// Events that are put into blocks together: enough to justify the overhead of a block on each of 64 shards.
 ///
-/// An import that was interrupted by another version is completed with the same batches, so this number never changes.
+/// The state of an interrupted import refers to these batches, so this number never changes.
 pub(crate) const BATCH_EVENTS: usize = 8_192;
 
 pub(crate) struct LogSender {

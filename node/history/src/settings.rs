@@ -20,7 +20,7 @@ pub enum SettingsError {
     /// Try again when the store answers.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// An earlier version could give a removed person access again, so only an operator may go back to it.
+    /// An earlier version of the settings could give a removed person access again, so only an operator may go back to it.
     #[error("{0} is damaged: restore it from a backup, or delete it to undo the last change")]
     Damaged(String),
     /// Upgrade this program.

@@ -140,7 +140,7 @@ pub async fn read<R: SiteRecord>(store: &Store, site: &str, cached: &[R]) -> Res
     }
     let fetched: Vec<Option<R>> = stream::iter(reads).buffer_unordered(PARALLEL).try_collect().await?;
     records.extend(fetched.into_iter().flatten());
-    // Earlier releases may have stored a note under two spellings.
+    // A note may be stored under two spellings.
     records.sort_unstable_by(|a, b| a.id().cmp(b.id()));
     records.dedup_by(|a, b| a.id() == b.id());
     Ok(records)

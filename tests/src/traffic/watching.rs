@@ -20,7 +20,7 @@ fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|&text| text.to_owned()).collect()
 }
 
-/// Returns queries of many kinds, which all releases since 0.4.0 answer.
+/// Returns queries of many kinds.
 pub fn questions() -> Vec<v1::Query> {
     let question = |site: &str, from: &str, measures: &[&str], group_by: &[&str]| v1::Query {
         site: site.into(),

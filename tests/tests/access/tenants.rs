@@ -49,7 +49,7 @@ impl Tenants {
         let secured = Secured::with_certificates(&["127.0.0.1"]);
         let tokens = [A, B, "*"]
             .map(|site| (site, secured.make_token(&["--site", site, "--scope", "ingest,query,events"])));
-        // Earlier releases wrote a site as it was spelled.
+        // A file of tokens may have any spelling of a site.
         let file = std::fs::read_to_string(secured.tokens()).unwrap();
         std::fs::write(secured.tokens(), file.replace(B, WWW_B)).unwrap();
         let node =

@@ -159,7 +159,7 @@ async fn both_formats_have_the_values_of_json() {
         let events = file(&cluster, &format!("/v1/events?site={SITE}"), format).await;
         let stored = columns_of_raw(&Schema::default()).into_iter().map(|column| column.name);
         let mut names: Vec<String> = stored.collect();
-        // The position that 0.4.0 gave it.
+        // The position is fixed, for programs that read columns by position.
         names.insert(42, "id".to_owned());
         assert_eq!(events.columns, names);
         let newest = |name: &str| events.column(name).next().unwrap().clone();

@@ -99,10 +99,7 @@ async fn the_token_of_a_list_allows_only_its_question_until_it_is_revoked() {
     let editor = token(&["make", "--site", "news.example", "--scope", "ingest,query"]).await;
     let printed = token(&["most-read", "--site", "news.example", "--top", "3"]).await;
     let (_, public) = printed.split_once("&token=").unwrap();
-    assert!(
-        std::fs::read_to_string(file).unwrap().contains("scopes = []"),
-        "older versions know no new scope"
-    );
+    assert!(std::fs::read_to_string(file).unwrap().contains("scopes = []"), "the token has no scope");
     let node = SingleNode::start(&["--tokens", file]).await;
     let address = node.process.address(READY_COORDINATOR);
     let http = client(&address);

@@ -86,7 +86,7 @@ async fn events_of_two_thousand_wrong_days_take_one_commit_and_leave_nothing_in_
 }
 
 #[tokio::test]
-async fn a_bucket_that_an_older_version_opened_years_ahead_is_committed_soon_and_verifies() {
+async fn a_bucket_that_a_journal_has_years_ahead_is_committed_soon_and_verifies() {
     let clock = noon();
     let (_, store) = faulty_store(1);
     let mut cluster = Cluster::start_on(Some(store.clone()), 1, SHARDS, clock.clone(), quick).await;

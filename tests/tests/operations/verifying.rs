@@ -72,7 +72,7 @@ async fn a_day_that_cannot_be_merged_is_reported() {
     assert_eq!(cluster.metric(metric), 0);
     cluster.stop_node(0).await;
     let history = cluster.folder.path().join("history");
-    let raw = files(&history).into_iter().find(|path| path.starts_with("raw/")).expect("a raw segment");
+    let raw = files(&history).into_iter().find(|path| path.starts_with("raw/")).expect("a table");
     let _damaged = DamagedFile::new(history.join(raw), Damage::Flip);
     advance(&clock, 20 * 60 * MINUTE);
     cluster.start_node_with(0, |node| node.compact_after = 60 * MINUTE).await;
@@ -91,7 +91,7 @@ async fn a_commit_with_damaged_raw_events_is_reported_and_the_others_are_verifie
     assert!(stage(&cluster, "verified").await["explanation"].as_str().unwrap().contains("switched off"));
     cluster.stop_node(0).await;
     let history = cluster.folder.path().join("history");
-    let raw = files(&history).into_iter().find(|path| path.starts_with("raw/")).expect("a raw segment");
+    let raw = files(&history).into_iter().find(|path| path.starts_with("raw/")).expect("a table");
     let _damaged = DamagedFile::new(history.join(raw), Damage::Flip);
     cluster.start_node_with(0, |node| node.verify_every = OFTEN).await;
     advance(&clock, MINUTE);

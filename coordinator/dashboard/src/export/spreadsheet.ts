@@ -21,7 +21,7 @@ type Column = [heading: string, cell: (row: Entry) => string | number | null];
 
 const VERSUS = "versus.";
 /** Formulas of spreadsheets refer to headings, so files keep these when a screen changes its words. */
-export const RELEASED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
+export const FIXED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
 
 /** Returns the rows with headings as their keys. */
 export function sheetOf(rows: Entry[], scope: SheetScope, { columns: kept, headings }: SheetOptions = {}): Entry[] {
@@ -60,7 +60,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
       ? "Requests"
       : isOfPages && measure === "load_ms.p95"
         ? "Slow loads"
-        : (own(RELEASED_TITLES, measure) ?? measureTitle(measure));
+        : (own(FIXED_TITLES, measure) ?? measureTitle(measure));
   const { suffix, factor, digits } = unitOf(measure);
   const cell = (row: Entry) => {
     if (typeof row[name] === "string") return row[name];

@@ -162,7 +162,7 @@ impl RequestBody for TopicLookup {
 
 impl WriteVersionedType<Vec<u8>> for TopicLookup {
     fn write_versioned(&self, out: &mut Vec<u8>, version: ApiVersion) -> Result<(), WriteVersionedError> {
-        // Earlier versions create each topic that they name, so they ask for all topics.
+        // Requests before version 4 create each topic that they name, so they ask for all topics.
         let mut request = MetadataRequest { topics: None, allow_auto_topic_creation: None };
         if version.0.0 >= 4 {
             request.topics = Some(vec![MetadataRequestTopic { name: String_(self.0.clone()) }]);

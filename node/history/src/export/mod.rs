@@ -35,12 +35,12 @@ pub struct StoredFlush {
     pub commit: u64,
 }
 
-/// Returns all raw segments with blocks, by bucket.
+/// Returns all stored flushes with events, by bucket.
 pub fn stored_flushes(history: &History) -> impl Iterator<Item = StoredFlush> + '_ {
     history.all_days().flat_map(|day| day_flushes(day))
 }
 
-/// Returns the raw segments of a day with blocks, by bucket.
+/// Returns the stored flushes of a day with events, by bucket.
 pub fn day_flushes(day: &DayHistory) -> Vec<StoredFlush> {
     let replaced = day
         .record()

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_of_an_older_version_expects_a_store_with_history() {
+    fn a_used_folder_without_a_record_expects_a_store_with_history() {
         let folder = tempfile::tempdir().unwrap();
         assert_eq!(expected(folder.path(), true, None), Some(StoreIdentity::UNKNOWN));
         assert_eq!(expected(folder.path(), true, Some(ONE)), Some(StoreIdentity::UNKNOWN));

@@ -50,7 +50,7 @@ pub enum ObjectPath {
     },
     /// Rows of one bucket, as a node of format 1 or 2 flushed them: `rollup/5m/2026-11-22/10-05/<writer>-<attempt>.parquet`.
     BucketRows(BucketSegment),
-    /// Table or raw segment of one bucket: `raw/2026-11-22/10-05/<writer>-<attempt>.parquet`.
+    /// Events of one flush: `raw/2026-11-22/10-05/<writer>-<attempt>.parquet`.
     Raw(BucketSegment),
     /// Merged tables of a day: `raw/2026-11-21/<writer>-<attempt>-<n>.parquet`.
     DayTable(DaySegment),
@@ -62,12 +62,12 @@ pub enum ObjectPath {
     ColdDay(DaySegment),
     /// Cold table of a month, by its last day: `months/2026-11-30/<writer>-<attempt>-<n>.cold`.
     ColdMonth(DaySegment),
-    /// Marker that a destination has events of a raw segment:
+    /// Marker that a destination has events of a flush:
     /// `destinations/<name>/2026-11-22/10-05/<writer>-<attempt>/all`, or the number of events instead of `all`.
     Exported {
         /// The destination.
         destination: DestinationName,
-        /// The raw segment.
+        /// Name of the flush.
         segment: BucketSegment,
         /// Number of events from the start of the segment; all if not set.
         events: Option<u64>,

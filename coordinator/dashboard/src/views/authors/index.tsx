@@ -22,7 +22,7 @@ import type { Address } from "../../state/address";
 import { NARROW, useMedia } from "../../state/hooks";
 import { Select } from "../../parts/select";
 import { BarCell } from "../../parts/lists/story-name";
-import { RELEASED_TITLES } from "../../export/spreadsheet";
+import { FIXED_TITLES } from "../../export/spreadsheet";
 import { own } from "../../data/own";
 import { goalName } from "../../queries/goals";
 import { during } from "../../state/ranges";
@@ -149,7 +149,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const headings = Object.fromEntries(
     columns.map(({ name, title, unit }) => [
       name,
-      (own({ ...RELEASED_TITLES, conversions: "Conversions" }, name) ?? title) + (unit ? ` (${unit})` : ""),
+      (own({ ...FIXED_TITLES, conversions: "Conversions" }, name) ?? title) + (unit ? ` (${unit})` : ""),
     ]),
   );
   const exported = [dimension, ...columns.map(({ name }) => name)];

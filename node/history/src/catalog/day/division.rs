@@ -111,7 +111,7 @@ impl DayDivision {
         self
     }
 
-    /// Returns the rows of a site. Records of earlier releases may name another spelling.
+    /// Returns the rows of a site. A record may name another spelling.
     pub fn of_site(&self, site: &str) -> &ZoneDivision {
         let other_spelling = || site_spellings(site).iter().find_map(|spelling| self.sites.get(spelling));
         if self.sites.is_empty() {

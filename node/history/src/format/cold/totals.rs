@@ -47,11 +47,11 @@ impl Totals {
         Some(Self(schema.measures().iter().map(|measure| adder.totals(measure)).collect()))
     }
 
-    /// Returns the position of the first measure whose totals are not those that any release makes of the events.
+    /// Returns the position of the first measure whose totals differ from the events, with marks and without them.
     pub(super) fn first_wrong_measure(&self, slice: &Slice, schema: &Schema) -> Option<usize> {
-        let today = self.first_difference(&Self::of(slice, schema)?)?;
-        let earlier = self.first_difference(&Self::with_kinds(slice, schema, counted_earlier)?)?;
-        Some(today.max(earlier))
+        let without_marks = self.first_difference(&Self::of(slice, schema)?)?;
+        let with_marks = self.first_difference(&Self::with_kinds(slice, schema, counts_with_marks)?)?;
+        Some(without_marks.max(with_marks))
     }
 
     fn first_difference(&self, other: &Self) -> Option<usize> {
@@ -64,7 +64,7 @@ impl Totals {
 type KindRule = fn(&Measure, &str) -> bool;
 
 /// Stored totals may include the visitors and values of the marks that a sender made itself.
-fn counted_earlier(measure: &Measure, kind: &str) -> bool {
+fn counts_with_marks(measure: &Measure, kind: &str) -> bool {
     let adds_up = matches!(measure.aggregate, Aggregate::Count | Aggregate::Sum(_));
     if adds_up || measure.event_kind.is_some() { measure.counts(kind) } else { kind != OTHER_REQUEST }
 }
@@ -211,7 +211,7 @@ mod tests {
             }),
             totals: None,
         };
-        let rules: [KindRule; 3] = [Measure::counts, counted_earlier, |_, _| true];
+        let rules: [KindRule; 3] = [Measure::counts, counts_with_marks, |_, _| true];
         let verdicts = rules.map(|rule| {
             let totals = Totals::with_kinds(&slice, &schema, rule).unwrap();
             (totals.0[0].by_key[URL][0], totals.first_wrong_measure(&slice, &schema))

@@ -23,7 +23,7 @@ pub fn base_properties() -> WriterPropertiesBuilder {
     WriterProperties::builder()
         // The reader for Java warns about any other form.
         .set_created_by(concat!("tidemark version ", env!("CARGO_PKG_VERSION")).to_owned())
-        // Level 1. Level 3 takes a third longer and saves 0.3 percent of rows (raw segments: twice as long, 9 percent).
+        // Level 1. Level 3 takes a third longer and saves 0.3 percent of rows.
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_data_page_row_count_limit(PAGE_ROWS)
         .set_max_row_group_row_count(None)

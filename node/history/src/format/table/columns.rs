@@ -319,14 +319,14 @@ pub(crate) fn decode_rejected(mut rest: Bytes) -> Result<Vec<TableBlock>, Format
     Ok(blocks)
 }
 
-/// Returns the schema of a raw segment or a table, and its columns.
+/// Returns the schema of a table, and its columns. The converter also reads raw segments with it.
 pub(crate) fn read_columns(metadata: &ParquetMetaData) -> Result<(IndexHead, TableColumns), FormatError> {
     let (head, _) = index::from_text(value_of(metadata, index::KEY).ok_or("it has no index of Tidemark")?)?;
     let columns = find_columns(metadata, &head.schema)?;
     Ok((head, columns))
 }
 
-/// Returns the columns of a raw segment or a table with this schema.
+/// Returns the columns of a file with this schema.
 pub(crate) fn find_columns(metadata: &ParquetMetaData, schema: &Schema) -> Result<TableColumns, FormatError> {
     let columns_of = if TableIndex::is_in(metadata) { table_columns_of } else { columns_of };
     let descriptors = metadata.file_metadata().schema_descr().columns();

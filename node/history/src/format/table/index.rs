@@ -103,7 +103,7 @@ pub(crate) struct TotalsMessage {
 /// Blocks with rejected events, or without any events.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RejectedMessage {
-    /// By origin, in the encoding of raw segments.
+    /// By origin, in the encoding that `decode_rejected` reads.
     #[prost(bytes = "vec", repeated, tag = "1")]
     pub(crate) origins: Vec<Vec<u8>>,
 }

@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_blocks_of_a_key_have_the_identity_of_the_released_versions() {
+    fn the_blocks_of_a_key_keep_their_stored_identity() {
         assert_eq!(
             PostHash::of_key(b"", b"order 1").block_id(),
             DerivedId::of_keyed_request(0xfc18_6951_8caf_872e_56a4_02da_8bdd_4bdd)
