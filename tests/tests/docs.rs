@@ -209,12 +209,13 @@ fn documents_describe_the_present() {
 
 #[test]
 fn only_the_changelog_names_old_releases() {
+    const LAST_OLD_MINOR: u32 = 5;
     let mut pages = Vec::new();
     collect(&repository().join("docs"), "md", &mut pages);
     pages.retain(|page| {
         let text = fs::read_to_string(page).unwrap();
         !page.ends_with("changelog.md")
-            && [" 0.1.0", " 0.3.0", " 0.4.0", " 0.5.0"].iter().any(|release| text.contains(release))
+            && (1..=LAST_OLD_MINOR).any(|minor| text.contains(&format!(" 0.{minor}.0")))
     });
     assert!(pages.is_empty(), "move what concerns old releases to docs/changelog.md: {pages:?}");
 }
