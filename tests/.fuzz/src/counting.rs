@@ -12,7 +12,7 @@ use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, scan};
+use tidemark_model::query::scan::scan;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 
@@ -144,8 +144,7 @@ fn count(block: &v1::Block, id: BlockId, shards: ShardCount) {
 /// Queries the shard, and checks that the partial result reads back from the wire.
 fn ask(shard: &Shard) {
     let buckets: Vec<_> = shard.buckets().cloned().collect();
-    let context = ScanContext { share: 100, ..ScanContext::default() };
-    let scanned = scan([&buckets[..]], &QUERY, &context);
+    let scanned = scan([&buckets[..]], &QUERY);
     let Ok(partial) = scanned.partial.checked() else { return };
     let wire = partial.to_wire();
     let decoded = Partial::from_wire(wire.clone(), &QUERY).expect("what was written can be read");

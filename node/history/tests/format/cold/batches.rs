@@ -15,7 +15,7 @@ use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
-use tidemark_model::query::scan::{ScanContext, scan_all};
+use tidemark_model::query::scan::scan_all;
 use tidemark_proto::v1;
 
 /// Events of the first day, which fill a block.
@@ -81,7 +81,7 @@ impl Month<'_> {
 
 fn to_answer(rows: &ColdRows, query: &Query) -> v1::Answer {
     let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
-    answer(scan_all(&frames, query, &ScanContext::default()).partial, query, EventTime::MAX)
+    answer(scan_all(&frames, query).partial, query, EventTime::MAX)
 }
 
 // One test, because storing the events takes most of its time.

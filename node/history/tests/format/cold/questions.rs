@@ -16,7 +16,7 @@ use tidemark_model::data::schema::KIND_FIELD;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, scan_all};
+use tidemark_model::query::scan::scan_all;
 use tidemark_model::query::{Field, Filter, Predicate, Query, split_measures};
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;
@@ -155,7 +155,7 @@ pub(super) async fn ask(world: &World, query: &Query, reading: Reading) -> (Rows
         for (request, digest) in requests.into_iter().zip(&mut digests) {
             let rows = read(world, &segment, &bytes, request).unwrap();
             let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
-            partial.merge(&scan_all(&frames, query, &ScanContext::default()).partial);
+            partial.merge(&scan_all(&frames, query).partial);
             partial.facts.merge(&rows.facts);
             *digest = digest.wrapping_add(rows.facts.history_digest);
         }

@@ -11,7 +11,7 @@ use tidemark_model::query::Query;
 use tidemark_model::query::answer::answer;
 use tidemark_model::query::condition::parse_filter;
 use tidemark_model::query::partial::Partial;
-use tidemark_model::query::scan::{ScanContext, scan_all};
+use tidemark_model::query::scan::scan_all;
 use tidemark_proto::v1;
 
 pub(super) const SITE: &str = "site0.com";
@@ -84,8 +84,7 @@ async fn assert_ranking(cold: &ColdWorld, filter: &str, first_pages: usize) -> u
         let ColdRows { frames, left_out, .. } = read(&cold.world, &segment, &bytes, request).unwrap();
         bound += left_out.values().sum::<u64>();
         let frames: Vec<_> = frames.iter().map(Arc::as_ref).collect();
-        let answer =
-            answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+        let answer = answer(scan_all(&frames, &query).partial, &query, EventTime::MAX);
         for (key, numbers) in super::questions::rows_of(&answer, &query) {
             *reported.entry(key).or_default() += numbers[0].unwrap();
         }
@@ -113,7 +112,7 @@ async fn count_pages(cold: &ColdWorld, query: Query, shards: Option<ShardSet>) -
     let bytes = cold.world.store.get(&segment.path).await.unwrap();
     let rows = read(&cold.world, &segment, &bytes, request).unwrap();
     let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
-    let answer = answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+    let answer = answer(scan_all(&frames, &query).partial, &query, EventTime::MAX);
     let mut counted = CountedPages::default();
     for (key, numbers) in super::questions::rows_of(&answer, &query) {
         *counted.views.entry(key.1[1].clone()).or_default() += numbers[0].unwrap();
@@ -252,7 +251,7 @@ async fn a_ranking_of_listed_pages_keeps_a_page_whose_day_is_in_several_slices()
     let bytes = cold.world.store.get(&segment.path).await.unwrap();
     let rows = read(&cold.world, segment, &bytes, request).unwrap();
     let frames: Vec<_> = rows.frames.iter().map(Arc::as_ref).collect();
-    let answer = answer(scan_all(&frames, &query, &ScanContext::default()).partial, &query, EventTime::MAX);
+    let answer = answer(scan_all(&frames, &query).partial, &query, EventTime::MAX);
     assert_eq!(
         super::questions::rows_of(&answer, &query),
         plain_loop(&cold.world, &query, |_| String::new())
