@@ -209,7 +209,7 @@ fn documents_describe_the_present() {
 
 #[test]
 fn only_the_changelog_names_old_releases() {
-    const LAST_OLD_MINOR: u32 = 5;
+    const LAST_OLD_MINOR: u32 = 6;
     let mut pages = Vec::new();
     collect(&repository().join("docs"), "md", &mut pages);
     pages.retain(|page| {
