@@ -107,7 +107,7 @@ fn a_check_shows_events_as_they_arrive_and_ends_in_a_verdict() {
     let output = run(&["check", "example.com", "--at", &world.node.coordinator, "--since", "2d"]);
     assert_eq!(output.status.code(), Some(2), "{}", stderr(&output));
     let output = run(&["check", "example.com", "--at", &world.node.address]);
-    assert!(stderr(&output).contains("give a coordinator"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("give the address of a coordinator"), "{}", stderr(&output));
 }
 
 #[test]

@@ -11,7 +11,7 @@
 use std::error::Error;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidemark_client::{Producer, ProducerConfig, QueryClient, SpoolConfig, Subscription, SubscriptionEvent};
-use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tidemark_proto::v1::value::Kind;

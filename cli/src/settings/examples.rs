@@ -135,12 +135,16 @@ fn entries(name: &str) -> Vec<Entry> {
         "serve" => Box::new(ServeSettings::default()),
         "coordinator" => Box::new(CoordinatorSettings::default()),
         "edge" => Box::new(EdgeSettings::default()),
-        _ => return file::settings(&serving(name)).map(|arg| Entry::new(arg, None)).collect(),
+        _ => return shown_settings(&serving(name)).map(|arg| Entry::new(arg, None)).collect(),
     };
     let settings = table.settings();
     let in_files =
         settings.iter().filter(|setting| setting.arg.get_id() != "config" && !setting.arg.is_hide_set());
     in_files.map(|setting| Entry::new(&setting.arg, setting.example)).collect()
+}
+
+fn shown_settings(command: &Command) -> impl Iterator<Item = &Arg> {
+    file::settings(command).filter(|arg| !arg.is_hide_set())
 }
 
 /// Returns the help as a comment, with keys in the place of flags.
@@ -249,7 +253,7 @@ fn the_examples_of_a_node_fit_together() {
 fn every_setting_is_a_key_of_the_file() {
     for name in SERVER_COMMANDS {
         let entries = entries(name);
-        assert_eq!(entries.len(), file::settings(&serving(name)).count(), "{name}");
+        assert_eq!(entries.len(), shown_settings(&serving(name)).count(), "{name}");
         for entry in entries {
             // Without its default, the setting can have a value only from the file.
             let command = Command::new(name).arg(entry.arg.clone().default_value(None::<&str>));

@@ -1,7 +1,5 @@
 //! File with the id of a producer and a sequence number of its last run.
 //!
-//! A number is reserved in the file before it is used.
-//!
 //! ```text
 //! "tdmkseq" version(1)  producer(16)  shards(4, LE)  last_run(8, LE)  crc32c of all that (4, LE)
 //! ```

@@ -26,3 +26,6 @@ pub mod similar;
 pub mod text;
 pub mod time;
 pub(crate) mod wire;
+
+// Programs that send events name their producers by this path.
+pub use blocks::block;

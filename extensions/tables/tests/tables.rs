@@ -117,11 +117,13 @@ async fn check_sums(world: &World, periods: &[&str]) {
 
 #[tokio::test]
 async fn tables_follow_commits_compaction_rebuild_and_retention() {
-    follow_changes(World::new(4).await).await;
-    follow_changes(World::of_tables(4).await).await;
+    for is_frozen in [false, true] {
+        follow_changes(is_frozen).await;
+    }
 }
 
-async fn follow_changes(mut world: World) {
+async fn follow_changes(is_frozen: bool) {
+    let mut world = World::new(4).await;
     world.commit(&events(1, 300, day(), &[0, 7, 100])).await;
     check(&world, &["5m"]).await;
     assert_eq!(rows_of(&world, DeltaTable::Events).await.len(), 300);
@@ -133,14 +135,17 @@ async fn follow_changes(mut world: World) {
     let rebuilt = jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &old_schema()).await;
     rebuilt.unwrap().unwrap();
     check(&world, &["5m"]).await;
+    if is_frozen {
+        world.freeze(day()).await;
+        check(&world, &["5m"]).await;
+    }
     // Five-minute rows have expired. Tables stay as long as raw events.
     world.clock.set(day().end().plus(Duration::from_secs(20 * 86_400)));
     let days = |days: u64| Duration::from_secs(days * 86_400);
     let retention = Retention { five_minutes: days(9), raw: days(30), days: days(700) };
     let expired = jobs::expire(&world.context(1), &retention).await.unwrap();
-    let has_rows = world.format == world::Format::RowsAndRaw;
-    assert_eq!(expired.is_some(), has_rows);
-    check(&world, &[if has_rows { "1d" } else { "5m" }]).await;
+    assert_eq!(expired.is_some(), is_frozen);
+    check(&world, &[if is_frozen { "1d" } else { "5m" }]).await;
     world.clock.set(day().end().plus(days(31)));
     jobs::expire(&world.context(1), &retention).await.unwrap().unwrap();
     check_sums(&world, &["1d"]).await;
@@ -187,7 +192,7 @@ async fn check_old_events(world: &World) {
 #[tokio::test]
 async fn the_table_all_events_outlives_raw_events() {
     for form in [OldEvents::Anonymous, OldEvents::Returning] {
-        let mut world = World::of_tables(4).await;
+        let mut world = World::new(4).await;
         let context = world.context_with(JobSettings {
             calendars: SiteCalendars::new([("*".to_owned(), "America/New_York".parse().unwrap())], []),
             old_events: [("*".to_owned(), form)].into(),
@@ -241,7 +246,7 @@ async fn the_table_all_events_outlives_raw_events() {
 
 /// Returns a world with seventeen days in cold tables: one more than a version adds.
 async fn world_with_cold_days() -> World {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     for day in std::iter::successors(Some(day()), |day| day.next()).take(17) {
         world.commit(&events(1, 10, day, &[5])).await;
         jobs::compact(&world.context(1), day).await.unwrap().unwrap();
@@ -286,7 +291,7 @@ async fn a_damaged_cold_table_stops_no_other_day_or_table() {
 
 #[tokio::test]
 async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     world.store.put("raw/readme", "mine".into()).await.unwrap();
     for seed in 0..12 {
         world.commit(&events(seed, 10, day(), &[seed as usize])).await;
@@ -301,21 +306,6 @@ async fn the_table_raw_adds_only_a_log_and_deletes_no_stored_file() {
         assert!(world.paths().await.iter().filter(outside_log).eq(before.iter().filter(outside_log)));
     }
     assert!(world.paths().await.iter().any(|path| path.ends_with("00010.checkpoint.parquet")));
-}
-
-#[tokio::test]
-async fn a_writer_with_other_bytes_overwrites_no_converted_file() {
-    let mut world = World::new(2).await;
-    world.commit(&events(1, 10, day(), &[0])).await;
-    update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
-    let first = world.store.list("raw/converted").await.unwrap().remove(0);
-    // The second writer has not seen the version of the first one.
-    world.store.delete("raw/_delta_log/00000000000000000000.json").await.unwrap();
-    let files = HistoryAccess::new(world.context(2), world::new_schema());
-    Tables([DeltaTable::Raw].into()).update(&files).await.unwrap();
-    let converted = world.store.list("raw/converted").await.unwrap();
-    assert!(converted.len() == 2 && converted.contains(&first), "{converted:?}");
-    assert_eq!(rows_of(&world, DeltaTable::Raw).await.len(), 10);
 }
 
 #[tokio::test]
@@ -359,7 +349,7 @@ async fn a_lost_or_damaged_log_is_written_again() {
 #[tokio::test]
 async fn versions_of_the_last_day_keep_their_checkpoint() {
     for (last_old, first_kept) in [(5, 0), (10, 10), (14, 10)] {
-        let mut world = World::of_tables(2).await;
+        let mut world = World::new(2).await;
         for version in 0..=20 {
             world.commit(&events(version, 2, day(), &[version as usize])).await;
             update(&world, 1, &[DeltaTable::Raw]).await.unwrap();
@@ -450,7 +440,7 @@ async fn change(world: &mut World, step: usize) {
 #[ignore = "installs other engines, and takes minutes: `tests/long` runs it"]
 #[allow(clippy::disallowed_methods, reason = "readers in another process name the same time")]
 async fn foreign_readers_agree_at_random_moments() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let folder = tempfile::tempdir().unwrap();
     let mut known: Vec<(f64, [i64; 4])> = Vec::new();
     let now = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();

@@ -15,8 +15,6 @@ use std::time::{Duration, Instant};
 use tidemark_history::format::EncodedSegment;
 use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
-use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_history::reader::raw::read_raw;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::blocks::split::{SplitRules, split};
 use tidemark_model::data::events::event::TimeRules;
@@ -34,7 +32,7 @@ const START_MS: i64 = 1_700_000_400_000;
 
 fn main() {
     let rows = std::env::args().skip(1).find_map(|argument| argument.parse().ok()).unwrap_or(1_000_000);
-    let (bucket, blocks) = traffic(rows);
+    let bucket = traffic(rows);
     let part = FramePart {
         shard: ShardCount::new(1).unwrap().shard(0).unwrap(),
         bucket: &bucket,
@@ -54,16 +52,14 @@ fn main() {
     );
     columns(&written);
     reads(&written);
-    raw(&blocks);
 }
 
-/// Creates a bucket with about this many rows, and its blocks.
-fn traffic(rows: usize) -> (Arc<Frame>, Vec<v1::Block>) {
+/// Creates a bucket with about this many rows.
+fn traffic(rows: usize) -> Arc<Frame> {
     let shards = ShardCount::new(1).unwrap();
     let rules = ShardRules { schema: Arc::new(Schema::default()), shards, times: TimeRules::default() };
     let mut shard = Shard::new(shards.shard(0).unwrap(), rules.clone());
     let mut traffic = Traffic::new();
-    let mut blocks = Vec::new();
     for seq in 0..rows as u64 / 1000 {
         let events = (0..1000).flat_map(|_| traffic.row()).collect();
         let batch =
@@ -73,11 +69,9 @@ fn traffic(rows: usize) -> (Arc<Frame>, Vec<v1::Block>) {
             SplitRules { schema: Some(&rules.schema), keep_params: &keep_params, times: rules.times, shards };
         for block in split(&batch, &rules, EventTime::from_unix_ms(START_MS + 60_000)).unwrap().blocks {
             shard.apply(&block).unwrap();
-            blocks.push(block);
         }
     }
-    let bucket = shard.buckets().next().unwrap();
-    (Arc::clone(bucket), blocks)
+    Arc::clone(shard.buckets().next().unwrap())
 }
 
 struct Traffic {
@@ -216,22 +210,6 @@ fn reads(written: &EncodedSegment) {
 
 fn fetch(written: &EncodedSegment, ranges: &[Range<u64>]) -> Vec<Bytes> {
     ranges.iter().map(|range| written.bytes.slice(range.start as usize..range.end as usize)).collect()
-}
-
-fn raw(blocks: &[v1::Block]) {
-    let shards = ShardCount::new(1).unwrap();
-    let (write, written) = best(|| write_raw(blocks, shards).unwrap());
-    let events: u32 = blocks.iter().map(|block| block.event_count).sum();
-    let wire: usize = blocks.iter().map(|block| block.columns.len()).sum();
-    println!(
-        "write raw            {write:>8.2?}  {} blocks, {events} events, {:.1} bytes/event of {:.1} on the wire",
-        blocks.len(),
-        written.bytes.len() as f64 / f64::from(events),
-        wire as f64 / f64::from(events)
-    );
-    let segment = written.to_segment("raw");
-    let (read, _) = best(|| read_raw(&segment, &written.bytes).unwrap());
-    println!("read raw             {read:>8.2?}");
 }
 
 fn best<T>(mut run: impl FnMut() -> T) -> (Duration, T) {

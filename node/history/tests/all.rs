@@ -5,6 +5,7 @@ mod records;
 mod world;
 
 mod catalog;
+mod convert;
 mod format;
 mod jobs;
 mod reader;

@@ -10,7 +10,7 @@ use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::part::{SiteHash, time_range};
+use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
@@ -18,7 +18,7 @@ use tidemark_history::reader::{ScanRequest, ShardFilter};
 use tidemark_model::data::blocks::hot_keys::pages_of;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::frames::frame::Frame;
-use tidemark_model::data::schema::MORE_PREFIX;
+use tidemark_model::data::schema::{Aggregate, MORE_PREFIX};
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
 use tidemark_model::data::web::canonical::has_site;
 use tidemark_model::query::partial::{Gaps, ONLY_SUMS};
@@ -103,7 +103,10 @@ fn reads_parts(query: &Query, day: &DayHistory) -> bool {
     let cold = day.form().cold_tables();
     let is_large = cold.len() > 1 || cold.iter().any(|part| part.rows >= LARGE_SEGMENT_ROWS);
     let is_whole = ranges_of(query).any(|(from, to)| from <= day.start().time() && day.start().end() <= to);
-    !needs_raw_events && (is_large || is_whole)
+    // Tables have all values of a dimension, which an unconverted cold table may lack, and give a funnel exact times.
+    let lacks_values = !query.all_dimensions().is_empty() && !cold.iter().all(is_part);
+    let is_funnel = query.columns.iter().any(|column| matches!(column.aggregate, Aggregate::Moments(_)));
+    !needs_raw_events && !lacks_values && (is_large || is_whole && !is_funnel)
 }
 
 /// Returns the days before and after the ranges of a query that have rows for its dates. A day of another time zone can be in two UTC days.

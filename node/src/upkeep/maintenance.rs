@@ -32,9 +32,9 @@ const UPDATE_TABLES_EVERY: Duration = Duration::from_secs(10);
 const RETAIN_EVERY: Duration = Duration::from_secs(3600);
 /// Interval of reading the rules of other nodes, while these keep more than this node.
 const COMPARE_RULES_EVERY: Duration = Duration::from_secs(2);
-/// Shortest pause before a damaged day is tried again, and that pause as a multiple of the time that the attempt took.
-const DAMAGED_PAUSE: Duration = Duration::from_secs(5);
-const DAMAGED_PAUSE_FACTOR: u32 = 9;
+/// Shortest pause before a failed day is tried again, and that pause as a multiple of the time that the attempt took.
+const FAILED_PAUSE: Duration = Duration::from_secs(5);
+const FAILED_PAUSE_FACTOR: u32 = 9;
 
 pub(super) struct DayMaintainer {
     history: Arc<NodeHistory>,
@@ -42,8 +42,8 @@ pub(super) struct DayMaintainer {
     rules: RulesKeeper,
     routing: watch::Receiver<Arc<ShardRouting>>,
     meter: NodeMeter,
-    /// Days that are due and have a damaged segment, with the time of their next attempt.
-    damaged_days: BTreeMap<DayStart, Instant>,
+    /// Days whose step has failed, with the time of their next attempt.
+    failed_days: BTreeMap<DayStart, Instant>,
     /// True once the store has the number of the current format.
     has_raised_format: bool,
     /// Unconverted days at the last look.
@@ -63,7 +63,7 @@ impl DayMaintainer {
             rules: RulesKeeper::new(context),
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
-            damaged_days: BTreeMap::new(),
+            failed_days: BTreeMap::new(),
             has_raised_format: false,
             days_left: 0,
             retained: None,
@@ -133,7 +133,7 @@ impl DayMaintainer {
                     if !error.is_damage() {
                         return false;
                     }
-                    self.skip_damaged(&[step.day], began);
+                    self.skip_for_a_while(&[step.day], began);
                 }
             }
         }
@@ -141,17 +141,18 @@ impl DayMaintainer {
     }
 
     fn schedule(&mut self, context: &JobContext, routing: &ShardRouting) -> Schedule {
-        self.damaged_days.retain(|_, again_at| Instant::now() < *again_at);
+        self.failed_days.retain(|_, again_at| Instant::now() < *again_at);
         Schedule {
-            skipped: self.damaged_days.keys().copied().collect(),
+            skipped: self.failed_days.keys().copied().collect(),
             ..self.job_contexts.schedule(context, routing)
         }
     }
 
-    /// Leaves out days for a while, after an attempt that `began` then has met a damaged file.
-    fn skip_damaged(&mut self, days: &[DayStart], began: Instant) {
-        let again_at = Instant::now() + DAMAGED_PAUSE.max(began.elapsed() * DAMAGED_PAUSE_FACTOR);
-        self.damaged_days.extend(days.iter().map(|&day| (day, again_at)));
+    /// Leaves out the days of a failed attempt that `began` then. The more days fail, the longer each waits, so the others keep most of the time.
+    fn skip_for_a_while(&mut self, days: &[DayStart], began: Instant) {
+        let pause = FAILED_PAUSE.max(began.elapsed() * FAILED_PAUSE_FACTOR);
+        let again_at = Instant::now() + pause * (self.failed_days.len() as u32 + 1);
+        self.failed_days.extend(days.iter().map(|&day| (day, again_at)));
     }
 
     /// Applies the agreed rules every hour, and as soon as the last node that has kept more agrees.

@@ -17,7 +17,6 @@ use tidemark_history::format::parquet::fuzzing::{ColumnContent, UnpackedPage, pa
 use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::Footer;
 use tidemark_history::format::table::{TableWriter, read_table};
-use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_journal::fuzzing as journal;
 use tidemark_membership::fuzzing::{FuzzedMember, HEAD_BYTES};
 use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
@@ -86,7 +85,7 @@ fn main() -> io::Result<()> {
     let blocks = rows(&events)?;
     commits()?;
     segments(&blocks)?;
-    raw(&blocks)?;
+    raw()?;
     tables(&blocks)?;
     for (at, file) in sample_summaries().expect("tables").iter().enumerate() {
         write("segment_summary", at, file)?;
@@ -223,7 +222,7 @@ fn commits() -> io::Result<()> {
         raw: Some(segment("raw/2026-11-18/10-30/n1-0000000000000007.parquet")),
         coverage: coverage.clone(),
         sites: vec!["a.example".into()],
-        site_ranges: Vec::new(),
+        ..v1::Commit::default()
     };
     let start = seconds - seconds % 86_400;
     let replaced =
@@ -336,11 +335,8 @@ fn seeds_of(column: &[UnpackedPage]) -> Vec<Vec<u8>> {
     seed.collect()
 }
 
-fn raw(blocks: &[v1::Block]) -> io::Result<()> {
-    for some in [1, 3] {
-        let written = write_raw(&blocks[..some], shards(1)).expect("blocks that can be written");
-        write("segment_raw", some, &[&[some as u8][..], &written.bytes].concat())?;
-    }
+/// Copies the golden raw segment. The other seeds of its target stay as they are, because nothing writes their format.
+fn raw() -> io::Result<()> {
     let golden = fs::read(folder().join("../../../node/history/tests/golden/raw-v1.parquet"))?;
     let segment = fs::read(folder().join("../../../node/history/tests/golden/raw-v1.bin"))?;
     let rows = v1::Segment::decode(&segment[..]).expect("the golden commit").rows as u8;

@@ -3,9 +3,7 @@
 
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
-use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_history::convert::read_raw_segment;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -28,11 +26,6 @@ fuzz_target!(|input: &[u8]| {
         footer_checksum: xxh3_64(&object[object.len() - footer..]),
         ..v1::Segment::default()
     };
-    let Ok(blocks) = read_raw(&segment, &object) else { return };
-    assert_eq!(blocks.len(), usize::from(rows));
-    // Version 1 has blocks as they were sent, so it may have malformed ones.
-    let Ok(again) = write_raw(&blocks, ShardCount::new(1).expect("a power of two")) else { return };
-    let blocks =
-        read_raw(&again.to_segment(&segment.path), &again.bytes).expect("what was written can be read");
+    let Ok(blocks) = read_raw_segment(&segment, &object) else { return };
     assert_eq!(blocks.len(), usize::from(rows));
 });

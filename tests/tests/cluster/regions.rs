@@ -149,7 +149,9 @@ async fn stored_events(cluster: &Cluster) -> BTreeMap<String, u64> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_region_with_another_protocol_is_refused_with_the_remedy() {
-    let eu = Regions::new().start("eu", 1).await;
+    let regions = Regions::new();
+    let eu = regions.start("eu", 1).await;
+    let _us = regions.start("us", 1).await;
     eu.until_history_is_read().await;
     let mut us = RegionsClient::connect(eu.url(0)).await.unwrap();
     let request = v1::ListCommitsRequest { region: "us".to_owned(), tags: Vec::new() };

@@ -113,10 +113,10 @@ async fn the_tools_describe_every_field_of_a_query_and_every_default_measure() {
     let tools = reply["result"]["tools"].as_array().unwrap();
     let compare = tools.iter().find(|tool| tool["name"] == "compare").unwrap();
     let fields = &compare["inputSchema"]["properties"];
-    assert_eq!(names(fields), names(&json!(v1::Query::default())));
+    assert_eq!(names(fields), &names(&json!(v1::Query::default())) - &BTreeSet::from(["uncorrected"]));
     let filter = json!(v1::Filter::default());
-    // `part` is for exports in pages.
-    let expected = &names(&filter) - &BTreeSet::from(["part"]);
+    // These are for exports in pages, and for the dashboard.
+    let expected = &names(&filter) - &BTreeSet::from(["part", "rowsOf", "containsAnyCase"]);
     assert_eq!(names(&fields["filters"]["items"]["properties"]), expected);
     let schema = mcp.call(&[], "schema", json!({})).await;
     let lists = ["measures", "pageMeasures", "goalMeasures"].map(|list| &schema["structuredContent"][list]);

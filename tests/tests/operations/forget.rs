@@ -67,5 +67,5 @@ async fn a_visitor_is_forgotten_beside_a_running_node() {
     let of_store = ["--store", store.to_str().unwrap(), "--shards", "8"];
     let verified = run(&[&["verify", "--json"], &range[..], &of_store].concat()).await;
     let report: Value = serde_json::from_slice(&verified.stdout).unwrap();
-    assert_eq!((&report["equal"], &report["withoutVisitors"]), (&json!(true), &json!(0)), "{report}");
+    assert_eq!((&report["equal"], &report["checksummedDays"]), (&json!(true), &json!(0)), "{report}");
 }

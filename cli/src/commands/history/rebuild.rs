@@ -4,7 +4,7 @@ use super::{BucketRange, MaintenanceOptions};
 use crate::output;
 use crate::settings::values;
 use clap::Args;
-use tidemark_history::jobs;
+use tidemark_history::{convert, jobs};
 
 /// Options of `tidemark rebuild`.
 #[derive(Clone, Debug, Args)]
@@ -27,6 +27,9 @@ pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let context = maintenance.job_context("rebuild")?;
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
+    if site.is_none() {
+        convert::before_rebuild(&context, from.time()..to.time(), &maintenance.rules).await?;
+    }
     let text = match jobs::rebuild(&context, site, from, to, &maintenance.rules.schema).await? {
         Some(rebuilt) => format!(
             "rebuilt {} buckets; {} is valid now, and nodes read it within ten seconds\n",

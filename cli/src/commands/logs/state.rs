@@ -24,14 +24,12 @@ pub(crate) fn folder(given: Option<&Path>) -> anyhow::Result<PathBuf> {
 
 /// Returns the folder in `imports` for the logs of a site in a cluster. It has the spelling of the site's first import.
 ///
-/// `store` is empty while the node has not read the identity of its store. The cluster is then known by the address of the node.
-///
 /// # Errors
 /// If the folders cannot be read or renamed.
 pub(super) fn site_folder(imports: &Path, address: &str, store: &str, site: &str) -> anyhow::Result<PathBuf> {
     let failed = || format!("cannot store the state of imports in {}", imports.display());
     let by_address = imports.join(address.replace(['/', ':'], "_"));
-    let cluster = if store.is_empty() { by_address.clone() } else { imports.join(store) };
+    let cluster = imports.join(store);
     // The last import knew only the address.
     if by_address.exists() && !cluster.exists() {
         fs::rename(&by_address, &cluster).with_context(failed)?;

@@ -204,7 +204,7 @@ mod tests {
         let wire = v1::Query {
             site: "a.example".to_owned(),
             measures: vec!["views".to_owned(), "visitors".to_owned()],
-            group_by: vec!["title".to_owned()],
+            group_by: vec!["url".to_owned()],
             limit: MAX_LIMIT as u32,
             ..v1::Query::default()
         };
@@ -212,8 +212,8 @@ mod tests {
         let query = Query::parse(&wire, &Schema::default(), now).unwrap();
         for (rows, is_truncated) in [(MAX_LIMIT - 1, false), (MAX_LIMIT, true)] {
             let mut partial = Partial::new(&query);
-            for title in 0..rows {
-                partial.add_url(0, "", &title.to_string(), 1);
+            for page in 0..rows {
+                partial.add_url(0, "", &format!("/{page}"), 1);
             }
             assert_eq!(answer(partial, &query, now).facts.unwrap().truncated, is_truncated);
         }

@@ -343,7 +343,8 @@ fn a_query_is_refused_if_all_nodes_refuse_it_or_one_has_too_many_rows() {
     let (mut large, now) = scheduler(&routing);
     let requests = large.next_requests(now);
     let too_many = tidemark_model::query::partial::TooManyRows.to_string();
-    large.on_failure(requests[0].id, NodeFailure::from(Status::invalid_argument(too_many)));
+    let too_many = Cause::QueryTooLarge.attach_to(Status::invalid_argument(too_many));
+    large.on_failure(requests[0].id, NodeFailure::from(too_many));
     assert!(large.refusal().is_some());
 }
 

@@ -16,11 +16,14 @@ use std::path::Path;
 use tidemark_history::catalog::commit::commit;
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::export::Observer;
-use tidemark_history::legacy::raw_v2::write_raw;
+use tidemark_history::format::STORE_FORMAT;
+use tidemark_history::format::table::TableWriter;
 use tidemark_history::store::Store;
 use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::cluster::member::NodeId;
+use tidemark_model::data::blocks::block::{BlockId, DecodedBlock};
 use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
@@ -46,14 +49,24 @@ impl Archive {
         let name =
             BucketSegment { bucket: bucket(), writer: NodeId::new("n1").unwrap(), attempt: self.commits };
         let path = ObjectPath::Raw(name).to_string();
-        let raw = write_raw(&blocks(self.commits, events), ShardCount::new(SHARDS).unwrap()).unwrap();
+        let shards = ShardCount::new(SHARDS).unwrap();
+        let mut writer =
+            TableWriter::of_flush(&Arc::default(), shards, (bucket(), self.commits), BTreeMap::new());
+        let mut decoded = DecodedBlock::default();
+        for block in blocks(self.commits, events) {
+            decoded.read(&block, shards).unwrap();
+            writer.push_part(BlockId::of(&block, shards).unwrap(), &decoded, BlockPart::whole(&decoded));
+        }
+        let (raw, _) = writer.finish(1_000).unwrap();
         self.store.put(&path, raw.bytes.clone()).await.unwrap();
         let message = v1::Commit {
             bucket_start_s: bucket().as_unix_seconds(),
             shard_count: SHARDS,
             writer: "n1".to_owned(),
             attempt: self.commits,
+            rollup: Some(raw.to_segment(&path)),
             raw: Some(raw.to_segment(&path)),
+            format: STORE_FORMAT,
             ..v1::Commit::default()
         };
         commit(&self.store, self.commits, &message).await.unwrap();

@@ -11,6 +11,7 @@ use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::parquet::file::open_file;
 use crate::format::table::{ArchivedBlocks, TableWriter, is_table};
+use crate::jobs::coverage::mend_coverage;
 use crate::jobs::files::site_events::Receipts;
 use crate::jobs::steps::cold_day::read_receipts;
 use crate::jobs::steps::day::CoverageByBucket;
@@ -54,6 +55,9 @@ pub(super) async fn recount(
     }
     let receipts = receipts(context, old.form.finest_segments()).await?;
     let mut written = write_tables(context, old.start(), flushes, schema, &receipts).await?;
+    let mut record = old.clone();
+    record.map_raw_events(|raw| written.flushes.remove(&flush_name(raw)?));
+    mend_coverage(context, &record).await?;
     let covered = context.catalog.day_coverage(old.start()).await?.unwrap_or_default();
     let has_all_blocks = old.buckets().all(|bucket| {
         let copied = written.blocks.get(&bucket);
@@ -65,10 +69,7 @@ pub(super) async fn recount(
     // Tables keep forgotten events, and raw segments have lost them.
     let is_whole = has_all_blocks
         && old.raw_files().iter().all(|raw| is_table(raw) || raw.removed_events == 0)
-        && (written.has_dropped_blocks
-            || find_difference(context, &receipts, &written.tables).await?.is_none());
-    let mut record = old.clone();
-    record.map_raw_events(|raw| written.flushes.remove(&flush_name(raw)?));
+        && has_same_receipts(context, &receipts, &written).await?;
     Ok(Recounted { record, tables: written.tables, is_whole })
 }
 
@@ -85,12 +86,11 @@ pub(super) async fn with_table_commits(
         };
         let schema = Arc::clone(context.segments().footer(rows).await?.schema());
         let receipts = receipts(context, std::slice::from_ref(rows)).await?;
-        let Written { tables, flushes, .. } =
-            write_tables(context, day.start(), vec![raw.clone()], &schema, &receipts).await?;
-        if find_difference(context, &receipts, &tables).await?.is_none() {
-            moved.extend([&*rows.path].into_iter().zip(tables));
+        let written = write_tables(context, day.start(), vec![raw.clone()], &schema, &receipts).await?;
+        if has_same_receipts(context, &receipts, &written).await? {
+            moved.extend([&*rows.path].into_iter().zip(written.tables));
         }
-        moved.extend([&*raw.path].into_iter().zip(flushes.into_values()));
+        moved.extend([&*raw.path].into_iter().zip(written.flushes.into_values()));
     }
     let replace = |old: &v1::Segment| Some(moved.get(&*old.path).unwrap_or(old).clone());
     Ok(day.with_segments(replace, replace))
@@ -98,6 +98,7 @@ pub(super) async fn with_table_commits(
 
 /// Returns true if the tables of a compacted day have more blocks than it covers.
 pub(super) async fn has_surplus_blocks(context: &JobContext, record: &DayRecord) -> Result<bool, JobError> {
+    mend_coverage(context, record).await?;
     let covered = context.catalog.day_coverage(record.start()).await?.unwrap_or_default();
     let blocks = record.buckets().flat_map(|bucket| covered.shards_of(bucket).into_values());
     let stored: u64 = record.raw_files().iter().map(|table| table.table_blocks).sum();
@@ -108,15 +109,15 @@ async fn receipts(context: &JobContext, segments: &[v1::Segment]) -> Result<Rece
     read_receipts(context, &context.loader.open(segments).await?).await
 }
 
-/// Returns a site whose receipts of the whole day differ in the tables.
-async fn find_difference(
+/// Returns true if the tables give each site its receipts of the whole day. Those of a site with repeated blocks may count these twice.
+async fn has_same_receipts(
     context: &JobContext,
     old: &Receipts,
-    tables: &[v1::Segment],
-) -> Result<Option<String>, JobError> {
-    let new = receipts(context, tables).await?;
-    let differs = |site: &&String| day_facts(old, site) != day_facts(&new, site);
-    Ok(old.keys().chain(new.keys()).find(differs).cloned())
+    written: &Written,
+) -> Result<bool, JobError> {
+    let new = receipts(context, &written.tables).await?;
+    let mut sites = old.keys().chain(new.keys()).filter(|site| !written.repeating_sites.contains(*site));
+    Ok(sites.all(|site| day_facts(old, site) == day_facts(&new, site)))
 }
 
 fn day_facts(receipts: &Receipts, site: &str) -> SiteFacts {
@@ -135,7 +136,8 @@ struct Written {
     /// New entry of each flush that has a block left.
     flushes: BTreeMap<BucketSegment, v1::Segment>,
     blocks: CoverageByBucket,
-    has_dropped_blocks: bool,
+    /// Sites of the blocks that were left out.
+    repeating_sites: BTreeSet<String>,
 }
 
 /// Copies flushes into tables that fit into memory.
@@ -222,8 +224,9 @@ impl FlushCopy {
             let start = end;
             end += u64::from(block.event_count);
             let id = BlockId::of(block, self.shards)?;
+            decoded.read(block, self.shards)?;
             if !seen.entry(id.shard).or_default().insert(id.producer, id.seq) {
-                written.has_dropped_blocks = true;
+                written.repeating_sites.extend(decoded.sites().map(str::to_owned));
                 continue;
             }
             if let Some(duplicates) = duplicates.take() {
@@ -233,7 +236,6 @@ impl FlushCopy {
             writer.mark_forgotten(
                 self.old.forgotten.range(start..end).map(|event| first + (event - start) as usize),
             );
-            decoded.read(block, self.shards)?;
             // A block of format 1 has the events of all its buckets.
             writer.push_part(id, &decoded, BlockPart::in_bucket(&decoded, bucket));
         }

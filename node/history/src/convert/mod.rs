@@ -14,7 +14,7 @@
 //! | parts | 0.6.0 | the number of the format |
 //!
 //! Queries read the sums and cold tables of an unconverted day, so their answers stay complete. Only searches for single events report a gap.
-//! The merge and the expiry of raw events wait for the converter.
+//! The merge and the expiry of raw events wait for the converter. Raw events that it cannot read go when they expire.
 //!
 //! Invariant: no count changes, except that a block which was committed twice counts once.
 
@@ -38,22 +38,26 @@ use crate::catalog::{
 use crate::day::DayStart;
 use crate::format::STORE_FORMAT;
 use crate::format::table::is_table;
+use crate::jobs::coverage::mend_coverage;
 use crate::jobs::files::inputs::by_schema;
 use crate::jobs::files::row_files::{DaySegments, make_rows};
 use crate::jobs::frozen::compacted_rows;
 use crate::jobs::merge::{Schedule, compacted};
 use crate::jobs::rebuild::with_earlier_rebuilds;
-use crate::jobs::steps::day::{check_damage_except, with_coverage};
+use crate::jobs::steps::day::{check_damage_except, check_hidden_events, with_coverage};
 use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
 use crate::jobs::steps::replace::{ReplaceAttempt, is_outdated, replace};
 use crate::jobs::steps::tables::with_tables;
 use crate::jobs::verify::compare_parts;
 use crate::jobs::{JobContext, JobError};
+use crate::rules::StoreRules;
 use events::{Recounted, recount, with_table_commits};
 use futures::future::BoxFuture;
 use schema::{joined, stored_schemas, widened};
+use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::schema::Schema;
+use tidemark_model::data::time::EventTime;
 
 const REASON: &str = "conversion";
 
@@ -74,11 +78,15 @@ pub fn days_left(history: &History) -> usize {
 /// Returns this node's next step. The newest day comes first, because the merge waits for it.
 pub fn plan(history: &History, schedule: &Schedule) -> Option<Step> {
     let is_due = |day: &&Arc<DayHistory>| {
-        !day.is_converted() && !schedule.skipped.contains(&day.start()) && check_records(history, day).is_ok()
+        !day.is_converted()
+            && !schedule.skipped.contains(&day.start())
+            && check_records(history, day.start()).is_ok()
     };
     let due: Vec<&DayHistory> = history.all_days().rev().filter(is_due).map(Arc::as_ref).collect();
     let share_files = |a: &&DayHistory, b: &&DayHistory| {
-        is_in_month(a) && is_in_month(b) && a.start().last_of_month() == b.start().last_of_month()
+        has_only_cold_tables(a)
+            && has_only_cold_tables(b)
+            && a.start().last_of_month() == b.start().last_of_month()
     };
     let mut steps = due.chunk_by(share_files).map(|days| Step {
         days: days.iter().map(|day| day.start()).collect(),
@@ -87,47 +95,100 @@ pub fn plan(history: &History, schedule: &Schedule) -> Option<Step> {
     steps.find(|step| schedule.owns(step.days[0], None, step.events))
 }
 
-fn is_in_month(day: &DayHistory) -> bool {
+fn has_only_cold_tables(day: &DayHistory) -> bool {
     matches!(day.form(), DayForm::Cold { .. } | DayForm::Expired) && !day.has_old_files()
 }
 
 /// A commit that repeats another is no obstacle: its merge drops the repeated blocks.
-fn check_records(history: &History, day: &DayHistory) -> Result<(), JobError> {
-    check_damage_except(history, day.start(), |fault| matches!(fault, HistoryFault::Overlaps { .. }))
+fn check_records(history: &History, day: DayStart) -> Result<(), JobError> {
+    check_damage_except(history, day, |fault| matches!(fault, HistoryFault::Overlaps { .. }))
 }
 
-/// Takes a step. Returns false if another writer has replaced one of its days meanwhile. `schema` is that of the nodes.
+/// Takes a step under the agreed rules of the nodes. Returns false if another writer has replaced one of its days meanwhile.
 ///
-/// A day with a record and with commits of rows takes further steps.
+/// A day with commits takes further steps.
 ///
 /// # Errors
 /// See [`JobError`]. The days keep their old files then.
 pub fn run<'a>(
     context: &'a JobContext,
     step: &'a Step,
-    schema: &'a Schema,
+    rules: &'a StoreRules,
 ) -> BoxFuture<'a, Result<bool, JobError>> {
+    Box::pin(take_step(context, &step.days, rules, check_records))
+}
+
+/// Converts the days in a range whose records are damaged, as far as a [rebuild](crate::jobs::rebuild) of them needs. Nodes leave such days
+/// alone, because the events of a lost commit would go without a trace.
+///
+/// # Errors
+/// See [`JobError`].
+pub fn before_rebuild<'a>(
+    context: &'a JobContext,
+    range: Range<EventTime>,
+    rules: &'a StoreRules,
+) -> BoxFuture<'a, Result<(), JobError>> {
     Box::pin(async move {
-        context.catalog.refresh(RefreshScope::Days(&step.days)).await?;
-        if !cold::make_parts(context, &step.days).await? {
-            return Ok(false);
-        }
+        context.catalog.refresh(RefreshScope::All).await?;
         let history = context.catalog.current();
-        let mut records = Vec::new();
-        for day in step.days.iter().filter_map(|&day| history.day(day)).filter(|day| !day.is_converted()) {
-            check_records(&history, day)?;
-            match checked_record(context, day, schema).await {
-                Ok(record) => records.push(record),
-                // Garbage collection may have deleted the inputs.
-                Err(_) if is_outdated(context, &history, day.start()).await => return Ok(false),
-                Err(error) => return Err(error),
+        let is_inside = |day: &DayStart| range.start <= day.time() && day.end() <= range.end;
+        for day in history.all_days().map(|day| day.start()).filter(is_inside) {
+            while check_records(&history, day).is_err()
+                && context.catalog.current().day(day).is_some_and(|day| day.has_old_files())
+            {
+                take_step(context, &[day], rules, check_hidden_events).await?;
             }
         }
-        if records.is_empty() {
-            return Ok(false);
-        }
-        Ok(matches!(replace(context, &history, REASON, &records).await?, ReplaceAttempt::Done(_)))
+        Ok(())
     })
+}
+
+async fn take_step(
+    context: &JobContext,
+    days: &[DayStart],
+    rules: &StoreRules,
+    check_damage: fn(&History, DayStart) -> Result<(), JobError>,
+) -> Result<bool, JobError> {
+    context.catalog.refresh(RefreshScope::Days(days)).await?;
+    if !cold::make_parts(context, days).await? {
+        return Ok(false);
+    }
+    let history = context.catalog.current();
+    let mut records = Vec::new();
+    for day in days.iter().filter_map(|&day| history.day(day)).filter(|day| !day.is_converted()) {
+        check_damage(&history, day.start())?;
+        // A bucket that has lost all of its commits stays damaged.
+        let day = &day.with_commits(|_| true);
+        let has_expired = day.start().end().plus(rules.retention.raw) <= context.clock.now();
+        records.push(match checked_record(context, day, &rules.schema).await {
+            Ok(record) => record,
+            // Garbage collection may have deleted the inputs.
+            Err(_) if is_outdated(context, &history, day.start()).await => return Ok(false),
+            Err(error) if error.is_damage() && has_expired => {
+                tracing::warn!(%error, day = %day.start(), "converting a day without its expired raw events");
+                without_raw_events(context, day).await?.ok_or(error)?
+            }
+            Err(error) => return Err(error),
+        });
+    }
+    Ok(!records.is_empty()
+        && matches!(replace(context, &history, REASON, &records).await?, ReplaceAttempt::Done(_)))
+}
+
+/// Returns an unconverted record without raw events, after a check of the files that stay; `None` if the day has none.
+async fn without_raw_events(context: &JobContext, day: &DayHistory) -> Result<Option<DayRecord>, JobError> {
+    let mut record = match old_record(day) {
+        Some(old) if old.raw_files().is_empty() => return Ok(None),
+        Some(old) => old.clone(),
+        None => frozen(context, &day.with_segments(|queried| Some(queried.clone()), |_| None)).await?,
+    };
+    record.drop_raw_events();
+    context.segments().check_all(record.segments().cloned().collect()).await?;
+    Ok(Some(record))
+}
+
+fn old_record(day: &DayHistory) -> Option<&DayRecord> {
+    day.record().filter(|record| record.format < STORE_FORMAT)
 }
 
 /// Returns the next record of a day, after a comparison of its new parts with its tables.
@@ -136,7 +197,7 @@ async fn checked_record(
     day: &DayHistory,
     schema: &Schema,
 ) -> Result<DayRecord, JobError> {
-    let record = match day.record().filter(|record| record.format < STORE_FORMAT) {
+    let record = match old_record(day) {
         Some(old) => {
             let mut record = converted(context, old, schema).await?;
             record.format = STORE_FORMAT;
@@ -150,23 +211,31 @@ async fn checked_record(
             return Err(JobError::Miscounted { day: day.start(), site: difference.site.clone() });
         }
     }
-    // Destinations wait for such a day, so none of them writes a marker meanwhile.
+    // Destinations wait at a raw segment, so none of them writes its marker meanwhile.
     if day.has_old_files() {
         markers::adapt(context, day, &record).await?;
     }
     Ok(record)
 }
 
-/// Merges commits of rows as tables. If a raw segment lacks events of its rows, the day is frozen instead.
+/// Merges the commits of a day, as tables. If a raw segment lacks events of its rows, the day is frozen instead.
 async fn from_commits(context: &JobContext, day: &DayHistory) -> Result<DayRecord, JobError> {
+    if let Some(record) = day.record() {
+        mend_coverage(context, record).await?;
+    }
     let day = with_table_commits(context, day).await?;
     if day.commits().filter_map(|commit| commit.queried()).all(is_table) {
         return compacted(context, &day).await;
     }
+    frozen(context, &day).await
+}
+
+/// Adds the commits of a day to its rows.
+async fn frozen(context: &JobContext, day: &DayHistory) -> Result<DayRecord, JobError> {
     if !matches!(day.form(), DayForm::Commits | DayForm::Rows { .. }) {
-        return Err(JobError::Miscounted { day: day.start(), site: "*".to_owned() });
+        return Err(JobError::Miscounted { day: day.start(), site: "some site".to_owned() });
     }
-    let day = without_repeated_blocks(context, &day).await?;
+    let day = without_repeated_blocks(context, day).await?;
     with_coverage(context, &day, compacted_rows(context, &day).await?).await
 }
 

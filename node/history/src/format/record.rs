@@ -11,8 +11,6 @@ use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
 
 const MAGIC: &[u8; 4] = b"TMRK";
-/// Highest [version](RecordKind::version) of any kind.
-const VERSION: u8 = 3;
 const HEADER_BYTES: usize = 18;
 
 /// Kind of a record.
@@ -37,7 +35,7 @@ impl RecordKind {
         match self {
             Self::Coverage | Self::Rules => 1,
             Self::Commit | Self::Replacement => 2,
-            Self::Cluster => VERSION,
+            Self::Cluster => 3,
         }
     }
 }
@@ -88,7 +86,7 @@ pub enum RecordFault {
     #[error("is damaged (its checksum does not match): restore it, or rebuild its day")]
     Checksum,
     /// A newer member is in the cluster. Update this one.
-    #[error("has version {found}, newer than {VERSION}: update tidemark here")]
+    #[error("has version {found}, which is too new: update tidemark here")]
     NewerVersion {
         /// Version of the record.
         found: u8,
@@ -147,8 +145,8 @@ fn payload(kind: RecordKind, bytes: &[u8]) -> Result<&[u8], RecordFault> {
     let &[_, _, _, _, version, found_kind, l0, l1, l2, l3, ref checksum @ ..] = header;
     match version {
         0 => return Err(RecordFault::NotARecord),
-        1..=VERSION => {}
-        newer => return Err(RecordFault::NewerVersion { found: newer }),
+        newer if newer > kind.version() => return Err(RecordFault::NewerVersion { found: newer }),
+        _ => {}
     }
     if found_kind != kind as u8 {
         return Err(RecordFault::OtherKind { expected: kind, found: found_kind });

@@ -3,9 +3,9 @@
 //! Without the coverage, no node can tell whether a block of that day is committed already. But it only lists the blocks that the raw events
 //! have, so it can be made again. The checksum in the day's record proves the result, and the record stays as it is.
 
-use super::JobError;
 use super::files::segment_store::SegmentStore;
 use super::steps::day::{CoverageByBucket, encode_coverage};
+use super::{JobContext, JobError};
 use crate::catalog::DayRecord;
 use crate::reader::archive::ArchiveReader;
 use crate::store::Store;
@@ -43,6 +43,14 @@ pub async fn restore_coverage(store: &Store, shards: ShardCount, record: &DayRec
         tracing::info!(%path, "restored the coverage of a day");
     } else {
         tracing::error!(%path, "the raw events do not give the coverage of their day");
+    }
+    Ok(())
+}
+
+/// Restores the coverage of a record if it is damaged.
+pub(crate) async fn mend_coverage(context: &JobContext, record: &DayRecord) -> Result<(), JobError> {
+    if context.catalog.day_coverage(record.start()).await.is_err_and(|error| error.is_damage()) {
+        restore_coverage(&context.segments().store, context.settings.shards, record).await?;
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use super::files::ObjectError;
 use super::files::cold_files::{ColdChange, ColdFile, rewrite_cold};
 use super::frozen::copy_sites;
 use super::merge::compacted;
-use super::steps::day::{check_damage, check_files};
+use super::steps::day::{check_damage, check_no_old_files};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace, replace_cold};
 use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
@@ -70,7 +70,7 @@ async fn take_step(
     day: &DayHistory,
     site: &str,
 ) -> Result<Option<ReplaceAttempt>, JobError> {
-    check_files(day)?;
+    check_no_old_files(day)?;
     let mut buckets = BTreeSet::new();
     for commit in day.commits() {
         if let Some(table) = commit.queried()

@@ -55,12 +55,14 @@ pub enum JobError {
         "{0} is not converted yet: start a node, and try again when `tidemark status` shows no conversion"
     )]
     Unconverted(DayStart),
-    /// Restore the raw events of the day.
-    #[error("the raw events of {site} on {day} are not those that its receipts have counted")]
+    /// Restore the files of the day.
+    #[error(
+        "the converted events of {site} on {day} are not those that were counted: restore the day's files"
+    )]
     Miscounted {
         /// The day.
         day: DayStart,
-        /// The site.
+        /// The site, or "some site".
         site: String,
     },
 }

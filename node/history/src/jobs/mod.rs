@@ -20,7 +20,7 @@
 //! [`verify`] checks a store, and [`publish`] opens one to extensions.
 
 mod context;
-mod coverage;
+pub(crate) mod coverage;
 mod erase;
 mod error;
 pub mod exported_rows;

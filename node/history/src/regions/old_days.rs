@@ -237,6 +237,7 @@ mod tests {
         v1::ReplacedDay {
             day_start_s: number * 86_400,
             cold: months.iter().map(file).collect(),
+            format: crate::format::STORE_FORMAT,
             ..v1::ReplacedDay::default()
         }
     }

@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 mod batches;
-mod from_rows;
 mod questions;
 mod summaries;
 
@@ -51,7 +50,7 @@ struct ColdWorld {
 
 impl ColdWorld {
     async fn new(timezone: &'static str, form: OldEvents) -> Self {
-        Self { world: World::of_tables(4).await, timezone, form, rows_at_once: 1_000_000, seeds: 0 }
+        Self { world: World::new(4).await, timezone, form, rows_at_once: 1_000_000, seeds: 0 }
     }
 
     fn calendars(&self) -> SiteCalendars {
@@ -170,8 +169,7 @@ impl ColdWorld {
         };
         let event = self.world.events.iter().filter(is_of_day).find(|event| event.visitor.is_some()).unwrap();
         let visitor = visitor_hash(format!("v{}", event.visitor.unwrap()).as_bytes());
-        let request =
-            ForgetRequest { site: event.site.clone(), visitor, schema: self.world.schema.clone(), dry_run };
+        let request = ForgetRequest { site: event.site.clone(), visitor, dry_run };
         jobs::forget(&self.context(), &request).await.unwrap().events
     }
 }
@@ -560,7 +558,7 @@ async fn readers_of_a_hot_url_notice_that_they_see_its_day_in_two_forms() {
     for (page, is_hot) in [("/hot#3", true), ("/hot-3", false)] {
         let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
         // A sender's fragment is dropped, so the page gets its salt within the block. With one shard the block keeps its place.
-        cold.world = World::of_tables(1).await;
+        cold.world = World::new(1).await;
         let mut views = events(1, 50, day(), &[0]);
         for view in &mut views {
             view.url = "/hot-3".to_owned();

@@ -2,13 +2,14 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use super::segment_common::*;
+use super::segment_golden::golden;
 use bytes::Bytes;
 use proptest::prelude::*;
+use prost::Message as _;
 use std::sync::LazyLock;
+use tidemark_history::convert::read_raw_segment;
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::{EncodedSegment, SegmentError};
-use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_history::reader::raw::read_raw;
 use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
@@ -21,7 +22,13 @@ static GROUPS: LazyLock<Vec<SegmentRows>> = LazyLock::new(|| {
     rows.current()
 });
 static SEGMENT: LazyLock<EncodedSegment> = LazyLock::new(|| write(&GROUPS));
-static RAW: LazyLock<EncodedSegment> = LazyLock::new(|| write_raw(&blocks(1), shards()).unwrap());
+/// The golden raw segments of formats 1 and 2, each with its entry in a commit.
+static RAW: LazyLock<[(v1::Segment, Bytes); 2]> = LazyLock::new(|| {
+    [1, 2].map(|format| {
+        let [entry, object] = ["bin", "parquet"].map(|end| golden(&format!("raw-v{format}.{end}"), Vec::new));
+        (v1::Segment { path: PATH.to_owned(), ..v1::Segment::decode(entry).unwrap() }, object)
+    })
+});
 
 fn flipped(bytes: &Bytes, at: prop::sample::Index, by: u8) -> Bytes {
     let mut bytes = bytes.to_vec();
@@ -52,17 +59,18 @@ proptest! {
 
     #[test]
     fn a_flipped_byte_never_goes_unnoticed_where_everything_is_read_whole(at in any::<prop::sample::Index>(), by in 1_u8..) {
-        let damaged = flipped(&RAW.bytes, at, by);
-        let error = read_raw(&RAW.to_segment(PATH), &damaged).unwrap_err();
-        prop_assert!(matches!(&error, SegmentError::Damaged { path, .. } if path == PATH), "{}", error);
+        for (segment, bytes) in &*RAW {
+            let error = read_raw_segment(segment, &flipped(bytes, at, by)).unwrap_err();
+            prop_assert!(matches!(&error, SegmentError::Damaged { path, .. } if path == PATH), "{}", error);
+        }
     }
 
     #[test]
     fn a_truncated_segment_is_an_error_or_the_end_was_not_read(len in any::<prop::sample::Index>(), selection in any_selection()) {
-        let len = len.index(SEGMENT.bytes.len());
-        check(&SEGMENT.bytes.slice(..len), &selection)?;
-        let len = len.min(RAW.bytes.len() - 1);
-        prop_assert!(read_raw(&RAW.to_segment(PATH), &RAW.bytes.slice(..len)).is_err());
+        check(&SEGMENT.bytes.slice(..len.index(SEGMENT.bytes.len())), &selection)?;
+        for (segment, bytes) in &*RAW {
+            prop_assert!(read_raw_segment(segment, &bytes.slice(..len.index(bytes.len()))).is_err());
+        }
     }
 
     /// A writer of commits can forge checksums. Reads may then return nonsense, but do not panic.
@@ -84,10 +92,12 @@ proptest! {
 
     #[test]
     fn a_forged_raw_segment_never_panics(at in any::<prop::sample::Index>(), by in 1_u8..) {
-        let forged = flipped(&RAW.bytes, at, by);
-        let tail = forged.slice(forged.len() - RAW.footer_bytes as usize..);
-        let segment = v1::Segment { checksum: xxh3_64(&forged), footer_checksum: xxh3_64(&tail), ..RAW.to_segment(PATH) };
-        _ = read_raw(&segment, &forged);
+        for (segment, bytes) in &*RAW {
+            let forged = flipped(bytes, at, by);
+            let tail = forged.slice(forged.len() - segment.footer_bytes as usize..);
+            let segment = v1::Segment { checksum: xxh3_64(&forged), footer_checksum: xxh3_64(&tail), ..segment.clone() };
+            _ = read_raw_segment(&segment, &forged);
+        }
     }
 
     #[test]
@@ -106,7 +116,7 @@ proptest! {
         let error = Footer::parse(&segment, &bytes).unwrap_err();
         prop_assert_eq!(error.path(), PATH);
         let segment = v1::Segment { size_bytes: bytes.len() as u64, footer_bytes: numbers[2], ..segment };
-        let error = read_raw(&segment, &bytes).unwrap_err();
+        let error = read_raw_segment(&segment, &bytes).unwrap_err();
         prop_assert_eq!(error.path(), PATH);
     }
 }
@@ -115,8 +125,8 @@ proptest! {
 const FLAGS: [u8; 9] = [0x09, 200, 1, 0xF1, 0xFF, 0xFF, 0xFF, 0xFF, 7];
 
 /// Inserts bytes before the end of the footer. Returns a commit entry with matching checksums.
-fn forged(written: &EncodedSegment, more: &[u8]) -> (v1::Segment, Bytes) {
-    let (body, tail) = written.bytes.split_at(written.bytes.len() - written.footer_bytes as usize);
+fn forged((segment, bytes): &(v1::Segment, Bytes), more: &[u8]) -> (v1::Segment, Bytes) {
+    let (body, tail) = bytes.split_at(bytes.len() - segment.footer_bytes as usize);
     let metadata = &tail[..tail.len() - 8];
     assert_eq!(metadata.last(), Some(&0), "the end of a struct");
     let metadata = [&metadata[..metadata.len() - 1], more, &[0]].concat();
@@ -127,7 +137,7 @@ fn forged(written: &EncodedSegment, more: &[u8]) -> (v1::Segment, Bytes) {
         checksum: xxh3_64(&bytes),
         footer_bytes: tail.len() as u64,
         footer_checksum: xxh3_64(&tail),
-        ..written.to_segment(PATH)
+        ..segment.clone()
     };
     (segment, bytes)
 }
@@ -137,10 +147,10 @@ fn a_footer_with_more_elements_than_bytes_is_refused_before_they_are_counted() {
     let everything = Selection::everything(&schema());
     for more in [&FLAGS[..], &[]] {
         let is_bad = !more.is_empty();
-        let (segment, bytes) = forged(&SEGMENT, more);
+        let (segment, bytes) = forged(&(SEGMENT.to_segment(PATH), SEGMENT.bytes.clone()), more);
         let rollup = read_from(&bytes, &segment, &everything).err();
-        let (segment, bytes) = forged(&RAW, more);
-        let raw = read_raw(&segment, &bytes).err();
+        let (segment, bytes) = forged(&RAW[1], more);
+        let raw = read_raw_segment(&segment, &bytes).err();
         for error in [rollup, raw] {
             assert_eq!(matches!(error, Some(SegmentError::Unreadable { .. })), is_bad, "{error:?}");
         }

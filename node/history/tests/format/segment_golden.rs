@@ -1,4 +1,4 @@
-//! Segments of earlier versions stay readable. Golden files are never written again after a change of the code.
+//! Stored segments stay readable. Golden files are never written again after a change of the code.
 //!
 //! `TIDEMARK_WRITE_GOLDEN=1` writes missing files, for a new version of the format under a new name.
 #![allow(missing_docs, clippy::unwrap_used)]
@@ -6,11 +6,11 @@
 use super::segment_common::*;
 use bytes::Bytes;
 use prost::Message as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use tidemark_history::convert::read_raw_segment;
 use tidemark_history::format::scan::Selection;
-use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_history::reader::raw::read_raw;
+use tidemark_model::data::blocks::block::DecodedBlock;
 use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_proto::v1::{self, Reason};
@@ -20,7 +20,7 @@ fn golden_path(name: &str) -> PathBuf {
 }
 
 /// Reads a golden file. If the file is missing and writing is enabled, creates it with `make`.
-fn golden(name: &str, make: impl Fn() -> Vec<u8>) -> Bytes {
+pub(super) fn golden(name: &str, make: impl Fn() -> Vec<u8>) -> Bytes {
     let path = golden_path(name);
     if !path.exists() && std::env::var_os("TIDEMARK_WRITE_GOLDEN").is_some() {
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -115,25 +115,35 @@ fn blocks_of_version_1() -> Vec<v1::Block> {
     (0..30).map(block).collect()
 }
 
+/// Returns identities, events and rejections by block.
+fn content(blocks: &[v1::Block]) -> BTreeSet<String> {
+    let mut decoded = DecodedBlock::default();
+    let content = |block: &v1::Block| {
+        decoded.read(block, shards()).unwrap();
+        let mut events = decoded.to_events();
+        for event in &mut events {
+            event.dimensions.sort_by(|a, b| a.key.cmp(&b.key));
+            event.values.sort_by(|a, b| a.key.cmp(&b.key));
+        }
+        let rejected = v1::Columns::decode(block.columns.clone()).unwrap().rejected;
+        let header = v1::Block { columns: bytes::Bytes::new(), ..block.clone() };
+        format!("{header:?} {events:?} {rejected:?}")
+    };
+    blocks.iter().map(content).collect()
+}
+
 #[test]
 fn the_golden_raw_segments_are_still_read_to_the_same_blocks() {
-    let read =
-        |object: Bytes, commit: Bytes| read_raw(&v1::Segment::decode(commit).unwrap(), &object).unwrap();
-    let one = ["raw-v1.parquet", "raw-v1.bin"].map(|name| golden(name, Vec::new));
-    assert_eq!(read(one[0].clone(), one[1].clone()), blocks_of_version_1());
-    let written = || write_raw(&blocks(2), shards()).unwrap();
-    let object = golden("raw-v2.parquet", || written().bytes.to_vec());
-    let commit = golden("raw-v2.bin", || written().to_segment(PATH).encode_to_vec());
-    let read_now = read_raw(&written().to_segment(PATH), &written().bytes).unwrap();
-    assert_eq!(read(object, commit), read_now);
+    let [first, second] = [1, 2].map(|format| {
+        let [entry, object] = ["bin", "parquet"].map(|end| golden(&format!("raw-v{format}.{end}"), Vec::new));
+        read_raw_segment(&v1::Segment::decode(entry).unwrap(), &object).unwrap()
+    });
+    assert_eq!(first, blocks_of_version_1());
+    assert_eq!(content(&second), content(&blocks(2)));
 }
 
 /// Retries must write the same object, so a segment must be a function of its rows.
 #[test]
 fn the_same_rows_are_the_same_bytes() {
     assert_eq!(write(&groups()).bytes, write(&groups()).bytes);
-    assert_eq!(
-        write_raw(&blocks(2), shards()).unwrap().bytes,
-        write_raw(&blocks(2), shards()).unwrap().bytes
-    );
 }

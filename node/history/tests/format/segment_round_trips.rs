@@ -2,18 +2,12 @@
 #![allow(missing_docs, clippy::unwrap_used)]
 
 use super::segment_common::*;
-use parquet::file::reader::FileReader as _;
-use parquet::file::serialized_reader::SerializedFileReader;
 use proptest::prelude::*;
-use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::format::WriteError;
 use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
-use tidemark_history::legacy::raw_v2::write_raw;
-use tidemark_history::reader::raw::read_raw;
-use tidemark_model::data::blocks::block::DecodedBlock;
 use tidemark_model::data::blocks::split::{SplitRules, split};
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
@@ -88,102 +82,6 @@ proptest! {
             (0..3).zip(groups).filter(|(at, _)| number == *at || number == *at + 1).map(|(_, rows)| rows).collect();
         prop_assert_eq!(facts_sorted(&read, &everything), all_of(&of_shard, &everything));
     }
-}
-
-#[test]
-fn blocks_read_back_with_all_of_their_events() {
-    // More events than a row group has.
-    let written_blocks = blocks(800);
-    let written = write_raw(&written_blocks, shards()).unwrap();
-    let reader = SerializedFileReader::new(written.bytes.clone()).unwrap();
-    assert_eq!(reader.num_row_groups(), 2);
-    let read = read_raw(&written.to_segment(PATH), &written.bytes).unwrap();
-    assert_eq!(content(&read), content(&written_blocks));
-    // The columns of a block have one form after the first time.
-    let again = write_raw(&read, shards()).unwrap();
-    assert_eq!(again.bytes, written.bytes);
-    assert_eq!(read_raw(&again.to_segment(PATH), &again.bytes).unwrap(), read);
-}
-
-#[test]
-fn a_segment_has_properties_if_one_event_has_some() {
-    let with_properties = v1::Event { properties: r#"{"order": 17}"#.into(), ..event(8) };
-    let mut all = blocks(800);
-    all.extend(blocks_of(9_000, vec![event(7), with_properties]));
-    let written = write_raw(&all, shards()).unwrap();
-    assert_eq!(content(&read_raw(&written.to_segment(PATH), &written.bytes).unwrap()), content(&all));
-    let column = |bytes| {
-        let reader = SerializedFileReader::new(bytes).unwrap();
-        assert_eq!(reader.num_row_groups(), 2);
-        let mut names = reader.metadata().file_metadata().schema_descr().columns().iter();
-        names.any(|column| column.name() == "properties")
-    };
-    assert!(column(written.bytes));
-    assert!(!column(write_raw(&blocks(800), shards()).unwrap().bytes));
-}
-
-#[test]
-fn a_block_without_events_keeps_its_rejected_ones() {
-    let with_events = blocks(1);
-    let only_rejected: Vec<v1::Block> = with_events
-        .iter()
-        .map(|block| {
-            let columns = v1::Columns::decode(block.columns.clone()).unwrap();
-            let rejected = columns.rejected;
-            let columns =
-                v1::Columns { dictionary_lengths: vec![1, 0].into(), rejected, ..Default::default() };
-            v1::Block { seq: 9, event_count: 0, columns: columns.encode_to_vec().into(), ..block.clone() }
-        })
-        .collect();
-    let all = [with_events, only_rejected].concat();
-    assert!(all.iter().any(|block| v1::Columns::decode(block.columns.clone()).unwrap().rejected.len() > 1));
-    let written = write_raw(&all, shards()).unwrap();
-    let read = read_raw(&written.to_segment(PATH), &written.bytes).unwrap();
-    assert_eq!(content(&read), content(&all));
-}
-
-/// Returns identities, events and rejections by block.
-fn content(blocks: &[v1::Block]) -> BTreeSet<String> {
-    let mut decoded = DecodedBlock::default();
-    let content = |block: &v1::Block| {
-        decoded.read(block, shards()).unwrap();
-        let mut events = decoded.to_events();
-        for event in &mut events {
-            event.dimensions.sort_by(|a, b| a.key.cmp(&b.key));
-            event.values.sort_by(|a, b| a.key.cmp(&b.key));
-        }
-        let rejected = v1::Columns::decode(block.columns.clone()).unwrap().rejected;
-        let header = v1::Block { columns: bytes::Bytes::new(), ..block.clone() };
-        format!("{header:?} {events:?} {rejected:?}")
-    };
-    blocks.iter().map(content).collect()
-}
-
-/// Other programs read the events without knowledge of blocks.
-#[test]
-fn a_raw_segment_has_one_row_per_event_with_plain_columns() {
-    let blocks = blocks(3);
-    let written = write_raw(&blocks, shards()).unwrap();
-    let reader = SerializedFileReader::new(written.bytes).unwrap();
-    let rows: Vec<_> = reader.get_row_iter(None).unwrap().map(Result::unwrap).collect();
-    assert_eq!(rows.len(), blocks.iter().map(|block| block.event_count as usize).sum::<usize>());
-    let text = |row: &parquet::record::Row, name: &str| {
-        row.get_column_iter().find(|(column, _)| *column == name).unwrap().1.to_string()
-    };
-    let of_nine = rows.iter().find(|row| text(row, "bytes") == "9").unwrap();
-    let columns = ["site", "url", "kind", "country", "device", "load_ms", "more", "salt", "browser"];
-    let expected = [
-        "\"s0.example\"",
-        "\"/63\"",
-        "\"view\"",
-        "\"c4\"",
-        "\"d9\"",
-        "9",
-        "\"{\"dimensions\":{\"plan\":\"p1\"}}\"",
-        "null",
-        "null",
-    ];
-    assert_eq!(columns.map(|column| text(of_nine, column)), expected);
 }
 
 /// More rows than a page holds, and more texts and integers than their dictionaries hold.
@@ -308,8 +206,6 @@ fn rows_that_break_their_contract_are_refused() {
     let groups = [RowGroup { shards: &[], rows: &good }, RowGroup { shards: &[], rows: &other }];
     assert!(matches!(write_row_groups(&groups, 300, shards()), Err(WriteError::Schema)));
     assert!(matches!(write_row_groups(&[], 300, shards()), Err(WriteError::Schema)));
-    let block = v1::Block { producer: vec![1; 15].into(), ..v1::Block::default() };
-    assert!(matches!(write_raw(&[block], shards()), Err(WriteError::Block { at: 0, .. })));
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::replacement::replace;
 use tidemark_history::day::DayStart;
+use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::jobs::merge::{self, Schedule};
 use tidemark_history::jobs::receipts::receipts;
 use tidemark_history::jobs::{self, JobContext, JobSettings};
@@ -63,16 +64,19 @@ async fn five_minute_rows_stay_and_rows_of_the_day_are_what_a_recount_says() {
 
 #[tokio::test]
 async fn how_many_rows_are_in_memory_at_once_changes_no_row() {
-    for rows_at_once in [60, 7, 1] {
+    for (rows_at_once, is_frozen) in [(60, false), (7, false), (1, false), (60, true), (7, true), (1, true)] {
         let mut world = World::new(8).await;
         for seed in 0..2 {
             world.commit(&events(seed, 200, day(), &[1, 2])).await;
         }
-        let settings = JobSettings { rows_at_once, ..world.settings(1) };
+        let settings = JobSettings { rows_at_once, merged_events: rows_at_once, ..world.settings(1) };
         let context = world.context_with(settings);
         let done = jobs::compact(&context, day()).await.unwrap().unwrap();
         assert!(done.message().days[0].five_minutes.len() > 1);
         assert_compacted(&world).await;
+        if is_frozen {
+            world.freeze(day()).await;
+        }
         // Compacted segments are inputs now.
         world.commit(&events(9, 50, day(), &[2])).await;
         jobs::compact(&context, day()).await.unwrap().unwrap();
@@ -134,11 +138,15 @@ async fn a_number_that_is_taken_for_another_day_costs_no_more_than_the_next_numb
     let mut world = World::new(2).await;
     world.commit(&events(1, 60, day(), &[0])).await;
     let next = day().next().unwrap().as_unix_seconds();
-    overtake(&world, 1, vec![v1::ReplacedDay { day_start_s: next, ..Default::default() }]);
+    overtake(
+        &world,
+        1,
+        vec![v1::ReplacedDay { day_start_s: next, format: STORE_FORMAT, ..Default::default() }],
+    );
     let record = jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!(record.number(), 2);
     assert_compacted(&world).await;
-    let segments = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/1d/")).count();
+    let segments = world.paths().await.into_iter().filter(|path| path.starts_with("days/")).count();
     assert_eq!(segments, 1, "it was made once");
 }
 
@@ -151,10 +159,14 @@ async fn a_day_that_another_writer_replaces_meanwhile_is_compacted_again() {
     world.commit(&events(2, 60, day(), &[0, 1])).await;
     overtake(&world, 2, first.message().days.clone());
     let record = jobs::compact(&context, day()).await.unwrap().unwrap();
-    assert_eq!(record.number(), 3);
+    assert_eq!(
+        record.number(),
+        4,
+        "the commits are merged by the third, and the runs are joined by the fourth"
+    );
     assert_compacted(&world).await;
-    let segments = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/1d/")).count();
-    assert_eq!(segments, 3, "it was made twice");
+    let segments = world.paths().await.into_iter().filter(|path| path.starts_with("days/")).count();
+    assert_eq!(segments, 3, "the run of the late events was made once");
 }
 
 /// Compacts while the store fails from call `at` on. Returns the number of calls.
@@ -195,6 +207,8 @@ async fn an_interruption_at_any_call_of_the_store_leaves_history_whole() {
                 if calls <= at {
                     break;
                 }
+                // Runs that are left over would make each compaction longer than the one before.
+                jobs::compact(&world.context(7), day()).await.unwrap();
                 world.commit(&events(at as u64 + 10, 5, day(), &[2])).await;
             }
         }
@@ -249,7 +263,7 @@ async fn days_are_due_when_they_and_their_oldest_commit_are_old_enough() {
 
 #[tokio::test]
 async fn an_imported_day_is_due_after_seconds() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     let now = day().end().plus(days(3));
     world.clock.set(now);
     let is_due = |world: &World, seconds, keep_raw| {
@@ -275,7 +289,7 @@ async fn an_imported_day_is_due_after_seconds() {
 
 #[tokio::test]
 async fn imported_hours_of_today_are_due_after_seconds_but_not_twice_in_ten_minutes() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     for (minute, wait) in [(0, 10), (1, 540)] {
         let now = day().time().plus(hours(9) + Duration::from_mins(minute));
         world.clock.set(now);
@@ -321,7 +335,9 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     let before = read(&world, from, to).await;
     let counted: u64 = before.values().map(|receipt| receipt.facts.counted).sum();
     assert_eq!(counted, 250);
-    assert!(before.values().all(|receipt| receipt.facts.duplicate > 0 && !receipt.of_day));
+    for ((_, site), receipt) in &before {
+        assert_eq!((receipt.facts.duplicate > 0, receipt.of_day), (site == "site0.com", false));
+    }
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     assert_eq!(read(&world, from, to).await, before);
     let one = receipts(&world.store, &world.catalog, world.shards, Some("site1.com"), (bucket(day(), 7), to));
@@ -329,6 +345,8 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
     assert_eq!(one.len(), 1);
     assert_eq!(one.values().next(), before.get(&(bucket(day(), 7), "site1.com".to_owned())));
 
+    world.freeze(day()).await;
+    assert_eq!(read(&world, from, to).await, before);
     world.clock.set(day().end().plus(days(10)));
     jobs::expire(&world.context(1), &Default::default()).await.unwrap().unwrap();
     let of_days = read(&world, from, to).await;
@@ -348,7 +366,7 @@ async fn receipts_say_the_same_before_and_after_and_of_whole_days_where_buckets_
 
 #[tokio::test]
 async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     // The second round merges into the tables of the first one.
     for attempt in 0..2 {
         for (seed, writer) in [(1, "one"), (2, "two")] {
@@ -373,7 +391,7 @@ async fn flushes_of_two_writers_with_the_same_attempt_keep_their_own_events() {
 
 #[tokio::test]
 async fn compactors_with_the_same_seed_do_not_overwrite_each_others_coverage() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     for writer in 1..=2 {
         world.commit(&events(writer, 40, day(), &[3, 4])).await;
         let context = world.context_with(JobSettings { seed: 1, ..world.settings(writer) });

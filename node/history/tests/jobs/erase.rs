@@ -1,10 +1,10 @@
 //! An erasure succeeds only if nothing of the site is left.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-use crate::world::{Format, World, after, bucket, day, days, events};
+use crate::world::{World, after, bucket, day, days, events};
 use tidemark_history::catalog::DayForm;
+use tidemark_history::jobs;
 use tidemark_history::jobs::receipts::receipts;
-use tidemark_history::jobs::{self, JobError};
 use tidemark_history::retention::Retention;
 
 const SITE: &str = "gone.example";
@@ -18,7 +18,7 @@ async fn rejected(world: &World) -> u64 {
 #[tokio::test]
 async fn a_site_with_only_rejected_events_loses_its_receipts() {
     for (is_compacted, is_cold) in [(false, false), (true, false), (true, true)] {
-        let mut world = World::of_tables(2).await;
+        let mut world = World::new(2).await;
         let mut sent = events(1, 20, day(), &[3]);
         sent[0].site = SITE.to_owned();
         sent[0].url = String::new();
@@ -39,21 +39,5 @@ async fn a_site_with_only_rejected_events_loses_its_receipts() {
         let paths = world.paths().await;
         jobs::erase(&world.context(4), SITE).await.unwrap();
         assert_eq!(world.paths().await, paths, "a second erasure writes nothing");
-    }
-}
-
-#[tokio::test]
-async fn a_site_is_not_erased_while_a_day_of_rows_has_it() {
-    let mut world = World::new(2).await;
-    world.format = Format::RowsAndRaw;
-    let sent = events(1, 20, day(), &[3]);
-    world.commit(&sent).await;
-    for is_compacted in [false, true] {
-        if is_compacted {
-            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-        }
-        let outcome = jobs::erase(&world.context(2), &sent[0].site).await;
-        assert!(matches!(outcome, Err(JobError::HasRows(_))), "{outcome:?}");
-        jobs::erase(&world.context(3), SITE).await.unwrap();
     }
 }

@@ -1,9 +1,8 @@
-//! A table has all that a segment of rows and a raw segment had, through compaction, retention, rebuilds and forgetting.
+//! A table keeps its events through compaction, retention, rebuilds and forgetting.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use crate::world::{
-    Format, MEASURES, World, after, assert_same, bucket, day, days, events, naive, new_schema, schema,
-    text_of,
+    MEASURES, World, after, assert_same, bucket, day, days, events, naive, new_schema, schema, text_of,
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +41,7 @@ pub(crate) async fn archive(world: &World) -> BTreeMap<u64, ArchivedBlocks> {
     flushes
 }
 
-fn events_in(world: &World, blocks: &[v1::Block]) -> Vec<v1::Event> {
+pub(crate) fn events_in(world: &World, blocks: &[v1::Block]) -> Vec<v1::Event> {
     let events_of = |block: &v1::Block| {
         let mut decoded = DecodedBlock::default();
         decoded.read(block, world.shards).unwrap();
@@ -84,12 +83,12 @@ fn read_rows(table: &v1::Segment, bytes: &Bytes) -> Result<SegmentRows, SegmentE
 }
 
 #[tokio::test]
-async fn a_table_returns_the_blocks_of_a_raw_segment() {
-    let mut archives = Vec::new();
-    for mut world in [World::new(4).await, World::of_tables(4).await] {
-        world.commit(&events(1, 400, day(), &[0, 7])).await;
-        let mut blocks: Vec<v1::Block> =
-            archive(&world).await.into_values().flat_map(|flush| flush.blocks).collect();
+async fn a_table_returns_the_blocks_that_were_sent() {
+    let mut world = World::new(4).await;
+    let sent = world.blocks(&events(1, 400, day(), &[7]));
+    world.commit_blocks(&sent).await;
+    let stored = archive(&world).await.into_values().flat_map(|flush| flush.blocks).collect();
+    let [sent, stored] = [sent, stored].map(|mut blocks| {
         blocks.sort_by_key(|block| (block.seq, block.shard));
         let identities: Vec<_> =
             blocks.iter().map(|block| v1::Block { columns: Bytes::new(), ..block.clone() }).collect();
@@ -98,15 +97,15 @@ async fn a_table_returns_the_blocks_of_a_raw_segment() {
             event.dimensions.sort_by(|a, b| a.key.cmp(&b.key));
             event.values.sort_by(|a, b| a.key.cmp(&b.key));
         }
-        archives.push((identities, events));
-    }
-    assert_eq!(archives[0].1.len(), 400);
-    assert_eq!(archives[0], archives[1]);
+        (identities, events)
+    });
+    assert_eq!(stored.1.len(), 400);
+    assert_eq!(stored, sent);
 }
 
 #[tokio::test]
 async fn a_small_day_becomes_one_table_and_its_late_events_another() {
-    let mut world = World::of_tables(8).await;
+    let mut world = World::new(8).await;
     for seed in 0..3 {
         world.commit(&events(seed, 200, day(), &[0, 7, 287])).await;
     }
@@ -124,7 +123,7 @@ async fn a_small_day_becomes_one_table_and_its_late_events_another() {
 
 #[tokio::test]
 async fn a_large_day_stays_in_several_tables() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 600, day(), &[0, 1, 2, 3, 4, 5])).await;
     let settings = JobSettings { merged_events: 500, ..world.settings(1) };
     jobs::compact(&world.context_with(settings), day()).await.unwrap().unwrap();
@@ -134,21 +133,8 @@ async fn a_large_day_stays_in_several_tables() {
 }
 
 #[tokio::test]
-async fn a_day_of_both_formats_counts_each_event_once() {
-    let mut world = World::new(4).await;
-    for (seed, format) in (0..).zip([Format::RowsAndRaw, Format::Table, Format::Table, Format::RowsAndRaw]) {
-        world.format = format;
-        world.commit(&events(seed, 150, day(), &[0, 7])).await;
-        if seed > 0 {
-            jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-            assert_compacted(&world).await;
-        }
-    }
-}
-
-#[tokio::test]
 async fn receipts_stay_when_tables_are_merged() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     world.commit(&events(2, 50, day(), &[7])).await;
     let range = (bucket(day(), 0), after(day()));
@@ -162,7 +148,7 @@ async fn receipts_stay_when_tables_are_merged() {
 
 #[tokio::test]
 async fn a_rebuild_counts_a_new_dimension_from_tables() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 300, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
@@ -184,7 +170,7 @@ async fn expire(world: &World, retention: &Retention, age_days: u64) {
 
 #[tokio::test]
 async fn a_table_stays_as_long_as_its_events_are_kept() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     world.commit(&events(1, 80, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let flushes = archive(&world).await;
@@ -199,16 +185,12 @@ async fn a_table_stays_as_long_as_its_events_are_kept() {
 
 #[tokio::test]
 async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 900, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 300, day(), &[7, 8])).await;
-    let request = ForgetRequest {
-        site: "site1.com".to_owned(),
-        visitor: visitor_hash(b"v5"),
-        schema: world.schema.clone(),
-        dry_run: false,
-    };
+    let request =
+        ForgetRequest { site: "site1.com".to_owned(), visitor: visitor_hash(b"v5"), dry_run: false };
     let mut forgotten = 0;
     for event in world.events.iter_mut().filter(|event| event.site == "site1.com" && event.visitor == Some(5))
     {
@@ -233,7 +215,7 @@ async fn a_forgotten_visitor_is_in_no_table_and_no_sketch() {
 
 #[tokio::test]
 async fn the_totals_of_a_large_site_are_those_of_its_events() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     let mut all = events(1, 17_100, day(), &[3]);
     for (at, event) in all.iter_mut().enumerate().skip(100) {
         (event.site, event.visitor) = ("large.com".to_owned(), Some(at as u32 % 5_000));
@@ -264,7 +246,7 @@ async fn the_totals_of_a_large_site_are_those_of_its_events() {
 
 #[tokio::test]
 async fn a_damaged_byte_is_named_or_was_not_read() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     let (table, bytes) = one_table(&mut world, 60).await;
     let expected = text_of(&read_rows(&table, &bytes).unwrap());
     for at in (0..bytes.len()).step_by(5) {
@@ -281,7 +263,7 @@ async fn a_damaged_byte_is_named_or_was_not_read() {
 
 #[tokio::test]
 async fn forged_checksums_of_bytes_cannot_change_an_event() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     let (table, bytes) = one_table(&mut world, 30).await;
     let events_of = |table: &v1::Segment, bytes: &Bytes| {
         let flushes = read_table(table, bytes)?.to_blocks(&table.path)?;
@@ -307,7 +289,7 @@ async fn forged_checksums_of_bytes_cannot_change_an_event() {
 
 #[tokio::test]
 async fn a_table_with_other_events_than_its_commit_is_refused() {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     let (table, bytes) = one_table(&mut world, 30).await;
     let other = v1::Segment { events_checksum: table.events_checksum ^ 1, ..table };
     let error = footer_of(&other, &bytes).unwrap_err().to_string();

@@ -1,37 +1,32 @@
-//! Forget deletes the events of one visitor, and changes no number.
+//! Forget hides the events of one visitor, and changes no count.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
+use super::event_tables;
 use crate::world::{World, after, assert_same, bucket, day, events, naive};
 use std::sync::Arc;
 use tidemark_history::export::{exported, mark, stored_flushes};
 use tidemark_history::jobs;
 use tidemark_history::jobs::forget::{ForgetReport, ForgetRequest};
-use tidemark_history::reader::raw::read_raw;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
-use tidemark_model::data::blocks::block::DecodedBlock;
 use tidemark_model::data::events::event::visitor_hash;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
 
-/// Returns the events of the archive, and the number of its blocks.
+/// Returns the events of the archive that are not hidden, and the number of its blocks.
 async fn archive(world: &World) -> (Vec<v1::Event>, usize) {
     let mut events = Vec::new();
     let mut blocks = 0;
-    for raw in stored_flushes(&world.fresh().await.current()) {
-        let bytes = world.store.get(&raw.segment.path).await.unwrap();
-        for block in read_raw(&raw.segment, &bytes).unwrap() {
-            let mut decoded = DecodedBlock::default();
-            decoded.read(&block, world.shards).unwrap();
-            events.extend(decoded.to_events());
-            blocks += 1;
-        }
+    for flush in event_tables::archive(world).await.into_values() {
+        let all = (0..).zip(event_tables::events_in(world, &flush.blocks));
+        events.extend(all.filter(|(at, _)| !flush.forgotten.contains(at)).map(|(_, event)| event));
+        blocks += flush.blocks.len();
     }
     (events, blocks)
 }
 
 #[tokio::test]
-async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
+async fn the_events_of_a_visitor_are_deleted_and_all_counts_stay() {
     let mut world = World::new(4).await;
     let next = day().next().unwrap();
     world.commit(&events(1, 900, day(), &[0, 7, 100])).await;
@@ -39,12 +34,8 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     // Late events of a compacted day, and a day that is not compacted.
     world.commit(&events(2, 300, day(), &[7, 8])).await;
     world.commit(&events(3, 300, next, &[1])).await;
-    let request = |dry_run| ForgetRequest {
-        site: "site1.com".to_owned(),
-        visitor: visitor_hash(b"v5"),
-        schema: Arc::clone(&world.schema),
-        dry_run,
-    };
+    let request =
+        |dry_run| ForgetRequest { site: "site1.com".to_owned(), visitor: visitor_hash(b"v5"), dry_run };
     let is_mine =
         |event: &v1::Event| &event.site[..] == b"site1.com" && event.visitor_hash == visitor_hash(b"v5");
     let (before, blocks) = archive(&world).await;
@@ -80,13 +71,16 @@ async fn the_events_of_a_visitor_are_deleted_and_all_numbers_stay() {
     let (left, left_blocks) = archive(&world).await;
     assert_eq!((left.len(), left_blocks), (before.len() - mine, blocks));
     assert!(!left.iter().any(is_mine));
+    for event in world.events.iter_mut().filter(|event| event.site == "site1.com") {
+        event.visitor.take_if(|visitor| *visitor == 5);
+    }
     let expected = naive(&world.events, &world.schema, false);
     assert_same(&world.five_minutes(&world.schema).await, &expected);
     let report = world.verify(day()).await;
-    assert!(report.is_equal() && report.without_visitors > 0, "{:?}", report.differences);
-    // A rebuild counts what is left.
+    assert!(report.is_equal(), "{:?}", report.differences);
     let rebuilt = jobs::rebuild(&world.context(1), None, bucket(day(), 0), after(day()), &world.schema).await;
     assert_eq!(rebuilt.unwrap().unwrap().buckets, 4);
+    assert_same(&world.five_minutes(&world.schema).await, &expected);
     assert!(world.verify(day()).await.is_equal());
 }
 
@@ -98,20 +92,21 @@ async fn destinations_do_not_get_the_other_events_again() {
     let old = stored_flushes(&world.catalog.current()).collect::<Vec<_>>();
     mark(&world.store, &crm, &old[0].name, None).await.unwrap();
     mark(&world.store, &crm, &old[1].name, Some(90)).await.unwrap();
-    let request = ForgetRequest {
-        site: "site1.com".to_owned(),
-        visitor: visitor_hash(b"v5"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
+    let request =
+        ForgetRequest { site: "site1.com".to_owned(), visitor: visitor_hash(b"v5"), dry_run: false };
+    let identities = async || -> Vec<_> {
+        let blocks = event_tables::archive(&world).await.into_values().flat_map(|flush| flush.blocks);
+        blocks.map(|block| (block.seq, block.shard, block.event_count)).collect()
     };
-    assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().segments, 2);
+    let before = identities().await;
+    assert!(jobs::forget(&world.context(1), &request).await.unwrap().events > 0);
     let new: Vec<_> = stored_flushes(&world.catalog.current()).collect();
-    assert!(new.iter().all(|new| old.iter().all(|old| old.name != new.name)));
+    assert!(new.iter().map(|new| &new.name).eq(old.iter().map(|old| &old.name)));
+    assert!(new.iter().zip(&old).all(|(new, old)| new.segment.path != old.segment.path));
+    assert_eq!(identities().await, before, "each event keeps its position");
     let marked = exported(&world.store, &crm, day()).await.unwrap();
-    let complete = new.iter().find(|new| marked.complete.contains(&new.name)).unwrap();
-    let partial = new.iter().find(|new| marked.partial.contains_key(&new.name)).unwrap();
-    assert_eq!((complete.name.bucket, partial.name.bucket), (bucket(day(), 0), bucket(day(), 1)));
-    assert!((90 - partial.segment.removed_events..=90).contains(&marked.partial[&partial.name]));
+    assert_eq!(marked.complete, [old[0].name.clone()].into());
+    assert_eq!(marked.partial, [(old[1].name.clone(), 90)].into());
 }
 
 #[tokio::test]
@@ -130,12 +125,8 @@ async fn marks_of_the_visitor_are_deleted_as_well() {
         (of_visit.visitor, of_visit.kind, of_visit.time_ms) = (visitor, kind, start_ms + (at as i64 / 2));
     }
     world.commit(&all).await;
-    let request = ForgetRequest {
-        site: "marked.com".to_owned(),
-        visitor: visitor_hash(b"v5"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
+    let request =
+        ForgetRequest { site: "marked.com".to_owned(), visitor: visitor_hash(b"v5"), dry_run: false };
     assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, 2);
     let left = archive(&world).await.0.into_iter().filter(|event| &event.site[..] == b"marked.com");
     let mut left: Vec<String> = left.map(|event| String::from_utf8(event.url.to_vec()).unwrap()).collect();

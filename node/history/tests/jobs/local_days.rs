@@ -25,6 +25,8 @@ fn calendars(of: [&str; 2]) -> SiteCalendars {
 }
 
 fn context(world: &World, seed: u64, of: [&str; 2]) -> JobContext {
+    // Each context needs names of its own.
+    let seed = seed + 10 * world.catalog.current().next_replacement();
     world.context_with(JobSettings { calendars: calendars(of), ..world.settings(seed) })
 }
 
@@ -77,13 +79,13 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
             let zones = [0, 1].map(|_| ZONES[random.random_range(0..ZONES.len())]);
             match random.random_range(0..4) {
                 0 => {
-                    let short = Retention { five_minutes: days(0), ..Retention::default() };
+                    let short = Retention { raw: days(3), ..Retention::default() };
                     jobs::expire(&context(&world, seed, zones), &short).await.unwrap();
                 }
                 1 => {
                     let site = Some("site0.com").filter(|_| random.random_range(0..2) == 0);
-                    let from = bucket(all[0], 0);
-                    let to = after(all[1]);
+                    let from = bucket(all[1], 0);
+                    let to = after(all[2]);
                     let schema = world.schema.clone();
                     jobs::rebuild(&context(&world, seed, zones), site, from, to, &schema)
                         .await
@@ -116,6 +118,20 @@ async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_
     assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), 60)]);
     assert_eq!(starts(&stored, "site1.com"), [bucket(day(), 0)]);
 
+    // A rebuild makes days of the new zone.
+    let schema = world.schema.clone();
+    for (zone, midnight) in [("Asia/Tokyo", 180), ("America/New_York", 60)] {
+        let context = context(&world, 4, [zone, "UTC"]);
+        jobs::rebuild(&context, Some("site0.com"), bucket(day(), 0), after(day()), &schema)
+            .await
+            .unwrap()
+            .unwrap();
+        let (stored, counted) = counts(&world).await;
+        assert_eq!(stored, counted);
+        assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), midnight)]);
+    }
+
+    world.freeze(day()).await;
     world.clock.set(day().end().plus(days(1)));
     let short = Retention { five_minutes: days(0), ..Retention::default() };
     jobs::expire(&context(&world, 2, ["UTC", "UTC"]), &short).await.unwrap().unwrap();
@@ -132,12 +148,4 @@ async fn rows_end_at_local_midnight_and_keep_their_division_without_five_minute_
     let of_new = stored_day.division().of_site("new.com").clone();
     assert_eq!((of_new.timezone.as_str(), of_new.spans[1].0), ("Asia/Tokyo", bucket(day(), 180)));
     assert!(history.sites().named.contains("new.com"));
-
-    // Raw events are still kept, so a rebuild makes days of the new zone.
-    let schema = world.schema.clone();
-    let tokyo = context(&world, 4, ["Asia/Tokyo", "UTC"]);
-    jobs::rebuild(&tokyo, Some("site0.com"), bucket(day(), 0), after(day()), &schema).await.unwrap().unwrap();
-    let (stored, counted) = counts(&world).await;
-    assert_eq!(stored, counted);
-    assert_eq!(starts(&stored, "site0.com"), [bucket(day(), 0), bucket(day(), 180)]);
 }

@@ -7,7 +7,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
+use tidemark_history::catalog::part::{SiteHash, time_range};
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::forget::ForgetRequest;
 use tidemark_history::jobs::merge::{self, Schedule, Step};
@@ -37,7 +37,7 @@ pub(super) fn traffic(count: usize, sites: usize, bucket: usize) -> Vec<TestEven
 
 /// Commits 900 events in each of the first hours.
 pub(super) async fn world_with_hours(count: usize) -> World {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     for at in (0..count * 12).step_by(4) {
         world.clock.set(bucket(day(), at).end());
         world.commit(&traffic(300, 100, at)).await;
@@ -104,7 +104,7 @@ async fn a_small_site_has_one_part_for_each_hour_and_then_one_for_the_day() {
 #[tokio::test]
 async fn sites_share_one_part_up_to_its_limit() {
     for (sites, expected) in [(24, 1..2), (25, 2..3), (64, 3..4), (65, 4..65), (1_500, 63..100)] {
-        let mut world = World::of_tables(4).await;
+        let mut world = World::new(4).await;
         let mut all = events(1, sites, day(), &[0]);
         for (at, event) in all.iter_mut().enumerate() {
             event.site = format!("site{at}.com");
@@ -119,7 +119,7 @@ async fn sites_share_one_part_up_to_its_limit() {
 
 #[tokio::test]
 async fn the_seventeenth_medium_site_starts_another_part() {
-    let mut world = World::of_tables(1).await;
+    let mut world = World::new(1).await;
     world.group_rows = 16_384;
     let mut of_site = events(1, 4_096, day(), &[0]);
     for site in 0..17 {
@@ -178,11 +178,6 @@ async fn each_event_counts_once_after_outdated_steps_and_kills_at_any_request() 
     for seed in 0..std::env::var("TIDEMARK_MERGE_SEEDS").map_or(3, |seeds| seeds.parse().unwrap()) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = world_with_hours(2).await;
-        if seed % 3 == 2 {
-            // The steps begin with a conversion.
-            let going_back = JobSettings { may_go_back: true, ..settings(&world) };
-            jobs::compact(&world.context_with(going_back), day()).await.unwrap();
-        }
         let mut planned = Vec::new();
         for round in 0..24 {
             let age = [hours(2), hours(3), hours(25), hours(27), days(32), days(33)][round / 4];
@@ -247,30 +242,10 @@ fn kill_after(world: &World, requests: u32) -> Arc<Notify> {
     killed
 }
 
-#[tokio::test]
-async fn files_stay_as_0_5_0_has_them_until_going_back_has_ended() {
-    for age in [days(1), days(31)] {
-        let world = world_with_hours(2).await;
-        let going_back = || JobSettings { may_go_back: true, ..settings(&world) };
-        world.clock.set(day().time().plus(hours(12)));
-        assert!(merge_all(&world, going_back()).await.is_empty());
-        world.clock.set(day().end().plus(age));
-        merge_all(&world, going_back()).await;
-        jobs::expire(&world.context(0), &Retention::default()).await.unwrap();
-        merge_all(&world, going_back()).await;
-        assert!(!parts(&world, None).iter().any(is_part));
-        assert_whole(&world).await;
-        merge_all(&world, settings(&world)).await;
-        assert!(parts(&world, None).iter().all(is_part));
-        assert_eq!(parts(&world, Some(SMALL)).len(), 1);
-        assert_whole(&world).await;
-    }
-}
-
 /// Alone, it would get its own numbers of visitors.
 #[tokio::test]
 async fn the_first_half_of_a_local_day_waits_for_a_damaged_second_half() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let next = day().next().unwrap();
     for (day, at) in [(day(), 280), (next, 10)] {
         world.clock.set(bucket(day, at).end());
@@ -303,7 +278,7 @@ async fn hourly_replacements_become_garbage_although_further_ones_follow() {
 
 #[tokio::test]
 async fn a_site_finds_all_its_rows_and_receipts_in_its_range_of_a_large_commit() {
-    let mut world = World::of_tables(1).await;
+    let mut world = World::new(1).await;
     world.group_rows = 16_384;
     let all = traffic(65_536, 100, 0);
     let blocks: Vec<v1::Block> = all.chunks(4_096).flat_map(|some| world.blocks(some)).collect();
@@ -328,19 +303,14 @@ async fn a_site_finds_all_its_rows_and_receipts_in_its_range_of_a_large_commit()
 
 #[tokio::test]
 async fn a_day_is_sound_after_its_last_visitor_is_forgotten_and_other_commits_stay() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let visit = |visitor, at, ms| TestEvent {
         visitor: Some(visitor),
         time_ms: bucket(day(), at).time().as_unix_ms() + ms,
         ..traffic(1, 1, 0).remove(0)
     };
     world.commit(&[visit(1, 0, 0), visit(1, 5, 1_234), visit(99, 5, 77_777)]).await;
-    let request = ForgetRequest {
-        site: LARGE.to_owned(),
-        visitor: hash_text("v99"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
+    let request = ForgetRequest { site: LARGE.to_owned(), visitor: hash_text("v99"), dry_run: false };
     assert_eq!(jobs::forget(&world.context(0), &request).await.unwrap().events, 1);
     assert_eq!(world.catalog.current().day(day()).unwrap().commits().count(), 1);
     let report = world.verify(day()).await;
@@ -349,7 +319,7 @@ async fn a_day_is_sound_after_its_last_visitor_is_forgotten_and_other_commits_st
 
 #[tokio::test]
 async fn a_day_just_past_the_size_of_a_run_gives_a_small_site_one_part() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     for at in 0..=MERGED_EVENTS as usize / 20 {
         world.commit(&traffic(20, 10, at)).await;
     }
@@ -374,7 +344,7 @@ async fn a_busy_hour_is_due_from_its_own_end_and_a_quiet_one_from_that_of_its_da
 
 #[tokio::test]
 async fn one_run_past_those_that_are_joined_at_once_loses_no_event() {
-    let mut world = World::of_tables(1).await;
+    let mut world = World::new(1).await;
     for at in 0..257 {
         world.commit(&traffic(2, 2, at)).await;
     }
@@ -410,7 +380,7 @@ async fn runs_and_months_are_due_since_the_last_change_of_their_day() {
 /// A node skips a damaged day only after it has met the damage itself. Until then its later months wait.
 #[tokio::test]
 async fn all_nodes_try_an_expired_day_that_makes_no_progress() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let expired_at = day().end().plus(days(30));
     world.clock.set(expired_at);
     world.commit(&traffic(10, 2, 0)).await;
@@ -459,19 +429,13 @@ async fn the_coverage_of_an_hour_leaves_memory_when_the_next_hour_is_merged() {
 }
 
 #[tokio::test]
-async fn an_old_file_is_divided_by_site_although_forget_has_rewritten_it() {
-    let mut world = world_with_hours(1).await;
-    world.commit(&[TestEvent { visitor: Some(99), ..traffic(1, 1, 0).remove(0) }]).await;
-    let going_back = JobSettings { may_go_back: true, ..world.settings(1) };
-    jobs::compact(&world.context_with(going_back), day()).await.unwrap();
-    let request = ForgetRequest {
-        site: LARGE.to_owned(),
-        visitor: hash_text("v99"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
-    assert_eq!(jobs::forget(&world.context(2), &request).await.unwrap().events, 1);
-    merge_all(&world, world.settings(3)).await;
-    assert!(parts(&world, None).iter().all(|part| (1..=24).contains(&part.site_hashes.len())));
-    assert_eq!(world.verify(day()).await.differences, []);
+async fn a_table_that_exceeds_the_memory_is_merged_by_row_groups() {
+    let mut world = World::new(1).await;
+    world.group_rows = 16_384;
+    world.commit(&events(1, (1 << 18) + 1, day(), &[0])).await;
+    let settings = JobSettings { merged_events: 20_000, group_rows: 16_384, ..settings(&world) };
+    jobs::compact(&world.context_with(settings), day()).await.unwrap();
+    // Each of the three sites has about 87,000 events.
+    assert!(parts(&world, None).iter().all(|part| part.rows < 40_000));
+    assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, true));
 }

@@ -56,12 +56,7 @@ async fn forget_needs_only_the_parts_of_its_site_and_the_tables_of_its_visitor()
     for other in parts(&world, None).iter().filter(|part| !own.contains(part)).chain(tables) {
         world.store.delete(&other.path).await.unwrap();
     }
-    let request = ForgetRequest {
-        site: SMALL.to_owned(),
-        visitor: hash_text("v99"),
-        schema: Arc::clone(&world.schema),
-        dry_run: false,
-    };
+    let request = ForgetRequest { site: SMALL.to_owned(), visitor: hash_text("v99"), dry_run: false };
     assert_eq!(jobs::forget(&world.context(0), &request).await.unwrap().events, 1);
     assert_ne!(parts(&world, Some(SMALL)), own);
 }
@@ -103,7 +98,7 @@ async fn each_rebuild_adds_the_new_schema_to_its_own_site_and_buckets() {
 
 #[tokio::test(start_paused = true)]
 async fn a_rebuild_repeats_only_the_day_that_a_node_has_merged_meanwhile() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let today = day().next().unwrap();
     for start in [day(), today] {
         world.commit(&events(1, 50, start, &[0])).await;
@@ -171,7 +166,7 @@ async fn verify_names_the_column_in_which_one_event_of_a_part_differs() {
     ];
     for (column, change) in changes {
         let mut events = traffic(50, 10, 0);
-        let mut worlds = [World::of_tables(4).await, World::of_tables(4).await];
+        let mut worlds = [World::new(4).await, World::new(4).await];
         let mut message = v1::Replacement::default();
         for (seed, world) in (0..).zip(&mut worlds) {
             world.commit(&events).await;
@@ -196,7 +191,7 @@ async fn verify_names_the_column_in_which_one_event_of_a_part_differs() {
 
 #[tokio::test]
 async fn a_large_bucket_is_verified_table_by_table_and_misses_a_lost_one() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     for _ in 0..3 {
         world.commit(&traffic(300, 100, 0)).await;
     }

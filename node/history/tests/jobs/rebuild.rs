@@ -1,4 +1,4 @@
-//! Rebuild of an old store, whose days have rows.
+//! A rebuild recounts what it is asked for, all at once.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use crate::world::{
@@ -125,7 +125,7 @@ async fn all_days_change_at_once() {
     let before = (world.five_minutes(&old_schema()).await, world.day_rows(&old_schema()).await);
     // Interrupts the rebuild after the first day. No day has changed then.
     let hook_fails = |operation: Operation, path: &str| match path {
-        path if operation == Operation::Put && path.starts_with("rollup/1d/2090-03-02/") => Action::Hang,
+        path if operation == Operation::Put && path.starts_with("days/2090-03-02/") => Action::Hang,
         _ => Action::AsSet,
     };
     world.faulty.set_hook(hook_fails);
@@ -144,31 +144,13 @@ async fn nothing_is_rebuilt_without_raw_events_and_the_bucket_is_named() {
     world.commit(&events(1, 100, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.clock.set(day().end().plus(days(31)));
-    let keeps_rows = Retention { five_minutes: days(100), ..Retention::default() };
-    jobs::expire(&world.context(1), &keeps_rows).await.unwrap().unwrap();
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     let error = rebuild(&world, None, bucket(day(), 3), after(day())).await.unwrap_err();
     assert!(matches!(error, RebuildError::RawGone(gone) if gone == bucket(day(), 7)), "{error}");
     assert!(error.to_string().contains("2090-03-01T00:35:00Z"), "{error}");
     let nothing = rebuild(&world, None, bucket(day(), 3), bucket(day(), 4)).await;
     assert!(nothing.unwrap().is_none());
-    assert_same(&world.five_minutes(&old_schema()).await, &naive(&world.events, &old_schema(), false));
-}
-
-#[tokio::test]
-async fn of_a_day_without_five_minute_rows_all_is_rebuilt_or_nothing() {
-    let mut world = World::new(2).await;
-    world.commit(&events(1, 200, day(), &[0, 7])).await;
-    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-    world.clock.set(day().end().plus(days(10)));
-    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
-    let report = world.verify(day()).await;
-    assert!(report.is_equal() && report.days == 1 && report.without_rows == 2, "{report:?}");
-    let part = rebuild(&world, Some("site1.com"), bucket(day(), 0), bucket(day(), 1));
-    assert!(matches!(part.await.unwrap_err(), RebuildError::FiveMinutesGone(of) if of == day()));
-    let all = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
-    all.await.unwrap().unwrap();
-    assert_eq!(world.five_minutes(&new_schema()).await, Vec::<String>::new());
-    assert_same(&world.day_rows(&new_schema()).await, &expected(&world, is_mine, true));
+    assert_same(&world.day_rows(&old_schema()).await, &naive(&world.events, &old_schema(), true));
 }
 
 #[tokio::test]
@@ -177,8 +159,8 @@ async fn what_is_damaged_of_a_day_is_repaired_from_raw_events_of_all_sites() {
     world.commit(&events(1, 200, day(), &[0, 7])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 100, day(), &[7])).await;
-    let rollups = world.paths().await.into_iter().filter(|path| path.starts_with("rollup/"));
-    for path in rollups.collect::<Vec<_>>() {
+    let parts = world.paths().await.into_iter().filter(|path| path.starts_with("days/"));
+    for path in parts.collect::<Vec<_>>() {
         let mut bytes = world.store.get(&path).await.unwrap().to_vec();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
@@ -187,8 +169,6 @@ async fn what_is_damaged_of_a_day_is_repaired_from_raw_events_of_all_sites() {
         world.store.put(&path, bytes.into()).await.unwrap();
     }
     assert!(!world.verify(day()).await.is_equal());
-    let part = rebuild(&world, Some("site1.com"), bucket(day(), 0), after(day()));
-    assert!(part.await.is_err());
     rebuild(&world, None, bucket(day(), 0), after(day())).await.unwrap().unwrap();
     assert_rows(&world, |_| true).await;
     assert!(world.verify(day()).await.is_equal());

@@ -1,4 +1,4 @@
-//! Rebuild of a new store. None of its records ever names rows.
+//! A rebuilt day is a compacted day. None of its records ever names rows.
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::event_tables::archive;
@@ -7,7 +7,7 @@ use crate::world::{TestEvent, World, after, bucket, day, days, events, new_schem
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::catalog::known_records::KnownRecords;
-use tidemark_history::catalog::replacement::{ReplacementRecord, replace};
+use tidemark_history::catalog::replacement::ReplacementRecord;
 use tidemark_history::catalog::{DayForm, DayHistory, DayRecord};
 use tidemark_history::export::stored_flushes;
 use tidemark_history::format::table::is_table;
@@ -20,7 +20,6 @@ use tidemark_history::store::paths::ObjectPath;
 use tidemark_model::data::blocks::block::{BlockId, DecodedBlock};
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::events::event::visitor_hash;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_proto::v1;
 
@@ -28,7 +27,7 @@ const SITE: Option<&str> = Some("site1.com");
 
 /// Returns a compacted day with late commits, under the old schema.
 async fn compacted_day() -> World {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 200, day(), &[0, 7, 100])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     world.commit(&events(2, 60, day(), &[7, 8])).await;
@@ -70,7 +69,11 @@ async fn flushed_events(world: &World) -> Vec<(u64, BlockId, Vec<v1::Event>)> {
 /// Checks that exactly these events have the new schema, that the raw files have each event once, and that the day verifies.
 async fn assert_rebuilt(world: &World, is_new: impl Fn(&TestEvent) -> bool + Copy) {
     let stored = stored_day(world);
-    assert!(matches!(stored.form(), DayForm::Compacted { .. }) && !stored.has_rows(), "{:?}", stored.form());
+    assert!(
+        matches!(stored.form(), DayForm::Compacted { .. }) && stored.is_converted(),
+        "{:?}",
+        stored.form()
+    );
     assert_rows(world, is_new).await;
     let events = world.events.len() as u64;
     let history = world.catalog.current();
@@ -94,7 +97,7 @@ async fn forget(world: &mut World, site: &str) {
     }
     for dry_run in [true, false] {
         let visitor = visitor_hash(format!("v{visitor}").as_bytes());
-        let request = ForgetRequest { site: site.to_owned(), visitor, schema: old_schema(), dry_run };
+        let request = ForgetRequest { site: site.to_owned(), visitor, dry_run };
         assert_eq!(jobs::forget(&world.context(1), &request).await.unwrap().events, events);
     }
 }
@@ -148,7 +151,7 @@ async fn rebuilds_add_up_and_can_be_undone() {
 
 #[tokio::test]
 async fn duplicates_of_a_site_without_events_stay() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     // Each flush of the world reports duplicates of site0.com.
     world.commit(&events(1, 50, day(), &[0]).into_iter().filter(is_mine).collect::<Vec<_>>()).await;
     let before = all_receipts(&world).await;
@@ -176,28 +179,6 @@ async fn a_rebuilt_site_takes_late_events_and_forgets_visitors() {
     rebuild_day(&world, None).await;
     assert_rebuilt(&world, |_| true).await;
     assert_eq!(hidden().await, before);
-}
-
-#[tokio::test]
-async fn a_narrow_day_is_widened_once_and_only_if_it_loses_nothing() {
-    let [wide, renamed] = ["d", "e"].map(|prefix| {
-        let mut dimensions = Schema::default().dimensions().to_vec();
-        dimensions.extend((0..5).map(|at| format!("{prefix}{at}")));
-        Arc::new(Schema::new(dimensions, old_schema().measures().to_vec()).unwrap())
-    });
-    let mut world = World::of_tables(4).await;
-    world.schema = Arc::new(wide.narrow());
-    world.commit(&events(1, 20, day(), &[0])).await;
-    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-    let cases = [(&renamed, false), (&wide, true), (&wide, false)];
-    for (seed, (schema, is_rebuilt)) in (2..).zip(cases) {
-        let context = world.context(seed);
-        assert_eq!(
-            jobs::widen(&context, &stored_day(&world), schema).await.unwrap().is_some(),
-            is_rebuilt,
-            "{seed}"
-        );
-    }
 }
 
 #[tokio::test]
@@ -229,7 +210,7 @@ async fn a_rebuild_of_all_sites_needs_only_the_raw_files() {
 
 #[tokio::test]
 async fn a_lost_commit_is_no_gap_after_a_rebuild() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 50, day(), &[7])).await;
     world.events.clear();
     world.commit(&events(2, 50, day(), &[0])).await;
@@ -244,33 +225,6 @@ async fn a_lost_commit_is_no_gap_after_a_rebuild() {
     rebuild_day(&world, None).await;
     assert_rebuilt(&world, |_| true).await;
     assert_eq!(stored_day(&world).expired_buckets().count(), 0);
-}
-
-#[tokio::test]
-async fn rows_of_an_earlier_rebuild_become_tables_if_all_sites_are_rebuilt() {
-    let world = compacted_day().await;
-    let context = world.context(1);
-    let mut message = jobs::repair(&context, day()).await.unwrap().unwrap().message().clone();
-    // As a rebuild of version 0.3.0 has left the day.
-    let record = &mut message.days[0];
-    record.five_minutes = jobs::five_minute_rows(&context, day(), &record.five_minutes[0]).await.unwrap();
-    record.days = jobs::rows_of_day(&context, &stored_day(&world)).await.unwrap();
-    record.cold.clear();
-    replace(&world.store, world.catalog.current().next_replacement(), &message).await.unwrap();
-
-    rebuild_day(&world, SITE).await;
-    assert!(matches!(stored_day(&world).form(), DayForm::Rows { .. }));
-    assert_rows(&world, is_mine).await;
-    rebuild_day(&world, None).await;
-    assert_rebuilt(&world, |_| true).await;
-}
-
-#[tokio::test]
-async fn a_store_that_the_first_release_can_read_stays_so() {
-    let mut world = World::new(4).await;
-    world.commit(&events(1, 100, day(), &[0, 7])).await;
-    rebuild_day(&world, None).await;
-    assert!(!world.catalog.current().has_tables());
 }
 
 #[tokio::test]
@@ -293,7 +247,7 @@ async fn a_day_in_its_month_is_not_rebuilt() {
 
 #[tokio::test]
 async fn an_import_hides_no_commit() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     world.commit(&events(1, 20, day(), &[7])).await;
     let blocks = BTreeMap::from([(bucket(day(), 7), world.blocks(&events(2, 20, day(), &[7])))]);
     let refused = jobs::import(&world.context(1), day(), old_schema(), blocks).await;

@@ -19,38 +19,46 @@ const GRACE: Duration = Duration::from_secs(86_400);
 
 #[tokio::test]
 async fn each_kind_goes_when_it_is_old_enough_and_not_before() {
-    let mut world = World::new(2).await;
-    world.commit(&events(1, 60, day(), &[0, 3])).await;
-    let retention = Retention::default();
-    let due = |world: &World, age| plan(&world.catalog.current(), day().end().plus(age), &retention);
-    assert_eq!(due(&world, days(800)), [], "nothing goes before it is compacted");
-    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
-    let second = Duration::from_secs(1);
-    let expiry = |five_minutes, raw, all| vec![Expiry { day: day(), five_minutes, raw, all }];
-    assert_eq!(due(&world, days(9) - second), []);
-    assert_eq!(due(&world, days(9)), expiry(true, false, false));
-    assert_eq!(due(&world, days(30) - second), expiry(true, false, false));
-    assert_eq!(due(&world, days(30)), expiry(true, true, false));
-    assert_eq!(due(&world, days(730)), expiry(true, true, true));
-
-    let expected = naive(&world.events, &world.schema, true);
-    let kinds = ["rollup/5m/", "raw/", "rollup/1d/", "coverage/", "commits/", "replacements/"];
-    for (age, left) in [(9, [0, 2, 1, 1, 0, 1]), (30, [0, 0, 1, 1, 0, 1]), (730, [0, 0, 0, 1, 0, 1])] {
-        world.clock.set(day().end().plus(days(age)));
-        jobs::expire(&world.context(1), &retention).await.unwrap().unwrap();
-        assert!(jobs::expire(&world.context(1), &retention).await.unwrap().is_none());
-        world.clock.set(day().end().plus(days(age)).plus(GRACE));
-        jobs::collect_garbage(&world.context(1), GRACE).await.unwrap();
-        let paths = world.paths().await;
-        let counts = kinds.map(|kind| paths.iter().filter(|path| path.starts_with(kind)).count());
-        assert_eq!(counts, left, "after {age} days: {paths:#?}");
-        if age < 730 {
-            assert_same(&world.day_rows(&world.schema).await, &expected);
+    let kinds = ["rollup/5m/", "rollup/1d/", "raw/", "days/", "coverage/", "commits/", "replacements/"];
+    let of_compacted = [(30, [0, 0, 0, 1, 1, 0, 1]), (730, [0, 0, 0, 0, 1, 0, 1])];
+    let of_frozen = [(9, [0, 1, 1, 0, 1, 0, 1]), (30, [0, 1, 0, 0, 1, 0, 1]), (730, [0, 0, 0, 0, 1, 0, 1])];
+    for (is_frozen, ages) in [(false, &of_compacted[..]), (true, &of_frozen)] {
+        let mut world = World::new(2).await;
+        world.commit(&events(1, 60, day(), &[0, 3])).await;
+        let retention = Retention::default();
+        let due = |age| plan(&world.catalog.current(), day().end().plus(age), &retention);
+        assert_eq!(due(days(800)), [], "nothing goes before it is compacted");
+        jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+        if is_frozen {
+            world.freeze(day()).await;
         }
-        let fresh = world.fresh().await;
-        assert_eq!(fresh.current().damaged(), []);
-        assert!(fresh.day_coverage(day()).await.unwrap().is_some());
-        assert_eq!(fresh.current().next_number(bucket(day(), 0)), 2, "replaced commits stay replaced");
+        let second = Duration::from_secs(1);
+        let expiry = |five_minutes, raw, all| vec![Expiry { day: day(), five_minutes, raw, all }];
+        assert_eq!(due(days(9) - second), []);
+        for age in [days(9), days(30) - second] {
+            assert_eq!(due(age), if is_frozen { expiry(true, false, false) } else { vec![] });
+        }
+        assert_eq!(due(days(30)), expiry(is_frozen, true, false));
+        assert_eq!(due(days(730)), expiry(true, true, true));
+
+        let expected = naive(&world.events, &world.schema, true);
+        for &(age, left) in ages {
+            world.clock.set(day().end().plus(days(age)));
+            jobs::expire(&world.context(1), &retention).await.unwrap().unwrap();
+            assert!(jobs::expire(&world.context(1), &retention).await.unwrap().is_none());
+            world.clock.set(day().end().plus(days(age)).plus(GRACE));
+            jobs::collect_garbage(&world.context(1), GRACE).await.unwrap();
+            let paths = world.paths().await;
+            let counts = kinds.map(|kind| paths.iter().filter(|path| path.starts_with(kind)).count());
+            assert_eq!(counts, left, "after {age} days: {paths:#?}");
+            if age < 730 {
+                assert_same(&world.day_rows(&world.schema).await, &expected);
+            }
+            let fresh = world.fresh().await;
+            assert_eq!(fresh.current().damaged(), []);
+            assert!(fresh.day_coverage(day()).await.unwrap().is_some());
+            assert_eq!(fresh.current().next_number(bucket(day(), 0)), 2, "replaced commits stay replaced");
+        }
     }
 }
 
@@ -62,7 +70,7 @@ async fn many_days_go_in_one_replacement() {
         world.commit(&events(seed as u64, 20, day, &[0])).await;
         jobs::compact(&world.context(1), day).await.unwrap().unwrap();
     }
-    world.clock.set(of[2].end().plus(days(9)));
+    world.clock.set(of[2].end().plus(days(30)));
     let record = jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     assert_eq!(record.days().collect::<Vec<_>>(), of[..3]);
     assert_eq!(record.message().reason, "retention");
@@ -73,6 +81,7 @@ async fn late_events_of_a_day_without_five_minute_rows_join_its_rows() {
     let mut world = World::new(4).await;
     world.commit(&events(1, 100, day(), &[0, 3])).await;
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    world.freeze(day()).await;
     world.clock.set(day().end().plus(days(10)));
     jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
     world.commit(&events(2, 50, day(), &[3, 4])).await;
@@ -80,7 +89,7 @@ async fn late_events_of_a_day_without_five_minute_rows_join_its_rows() {
     assert_same(&world.day_rows(&world.schema).await, &naive(&world.events, &world.schema, true));
     assert_eq!(world.five_minutes(&world.schema).await, Vec::<String>::new());
     let report = world.verify(day()).await;
-    assert!(report.is_equal() && report.days == 1, "{report:?}");
+    assert!(report.is_equal() && report.checksummed_days == 1, "{report:?}");
 }
 
 #[tokio::test]
@@ -103,7 +112,9 @@ async fn garbage_is_unreferenced_for_longer_than_the_grace() {
     for path in lost.iter().chain(&foreign) {
         world.store.put(path, "x".into()).await.unwrap();
     }
-    let replaced = before.iter().filter(|path| !path.starts_with("raw/")).map(String::as_str);
+    // The two commits, and their tables, which have become one.
+    assert_eq!(before.len(), 4);
+    let replaced = before.iter().map(String::as_str);
     let expected: BTreeSet<&str> = replaced.chain(lost).collect();
     let context = world.context(2);
 
@@ -195,7 +206,7 @@ fn act() -> impl Strategy<Value = Act> {
 struct Model {
     open: Vec<TestEvent>,
     replaced: Vec<TestEvent>,
-    /// True if its five-minute rows are expired.
+    /// True if its tables are expired.
     expired: bool,
 }
 
@@ -233,7 +244,7 @@ async fn perform(world: &mut World, act: &Act, now: &mut EventTime, of: &[DaySta
         Act::Expire => {
             for expiry in plan(&world.catalog.current(), *now, &Retention::default()) {
                 let model = &mut models[of.iter().position(|&day| day == expiry.day).unwrap()];
-                model.expired |= expiry.five_minutes;
+                model.expired |= expiry.raw;
                 if expiry.all {
                     model.replaced.clear();
                 }

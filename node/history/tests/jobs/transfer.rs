@@ -26,7 +26,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const IDENTITY: StoreIdentity = StoreIdentity::new(9);
 
 pub(crate) async fn world() -> World {
-    let mut world = World::of_tables(2).await;
+    let mut world = World::new(2).await;
     assert_eq!(join(&world.store, world.shards, None, 9).await.unwrap(), IDENTITY);
     world.commit(&events(1, 60, day(), &[0, 3])).await;
     world
@@ -228,8 +228,6 @@ async fn copies_take_every_object_that_is_not_derived() {
             assert!(copy.get(path).await.unwrap_err().is_not_found(), "{path}");
         }
     }
-    let manifest = location.get(&location.list("backups").await.unwrap()[0].path).await.unwrap();
-    assert!(!String::from_utf8_lossy(&manifest).contains("rules/"), "version 0.3.0 would refuse it");
 }
 
 #[tokio::test(start_paused = true)]
@@ -299,7 +297,7 @@ async fn usage_has_a_forecast_after_a_whole_day_and_levels_off() {
     assert_eq!(usage.days_left(final_bytes, &retention), None);
 }
 
-/// Rules without a time, as version 0.4.0 has recorded them.
+/// Rules without a time.
 #[derive(prost::Message)]
 struct UndatedRules {
     #[prost(string, tag = "1")]

@@ -4,28 +4,38 @@
 use crate::world::{Flush, TestEvent, World, bucket, day, days, events};
 use tidemark_history::jobs;
 use tidemark_history::jobs::verify::{ComparedPart, DifferenceKind, VerifyReport};
-use tidemark_model::data::frames::measure::MeasureColumn;
-use tidemark_model::data::frames::rows::SegmentRows;
+use tidemark_model::data::events::event::visitor_hash;
 
 #[track_caller]
 fn assert_equal(report: &VerifyReport) {
     assert!(report.is_equal(), "{:#?}", report.differences);
 }
 
-/// Commits one bucket after `change`.
-async fn changed(shards: u32, change: impl FnOnce(&mut Flush)) -> (World, VerifyReport) {
-    let mut world = World::new(shards).await;
-    let events = events(1, 120, day(), &[5]);
-    let blocks = world.blocks(&events);
+/// Commits one bucket after `change`, and verifies it.
+async fn changed(events: &[TestEvent], change: impl FnOnce(&mut World, &mut Flush)) -> (World, VerifyReport) {
+    let mut world = World::new(4).await;
+    let blocks = world.blocks(events);
     let mut flush = world.flushes(&blocks).remove(&bucket(day(), 5)).unwrap();
-    change(&mut flush);
+    change(&mut world, &mut flush);
     world.commit_flush(bucket(day(), 5), flush).await;
     let report = world.verify(day()).await;
     (world, report)
 }
 
-fn row_at(rows: &SegmentRows) -> usize {
-    rows.len() / 2
+/// Commits raw events beside a table for queries that has changed ones.
+async fn miscounted(
+    mut events: Vec<TestEvent>,
+    change: impl FnOnce(&mut Vec<TestEvent>),
+) -> (World, VerifyReport) {
+    changed(&events.clone(), |world, flush| {
+        change(&mut events);
+        flush.queried = Some(world.blocks(&events));
+    })
+    .await
+}
+
+fn some_events() -> Vec<TestEvent> {
+    events(1, 120, day(), &[5])
 }
 
 #[tokio::test]
@@ -59,16 +69,8 @@ async fn everything_is_equal_after_flush_compaction_late_commits_and_rebuild() {
 
 #[tokio::test]
 async fn one_changed_number_is_found() {
-    let (_, report) = changed(4, |flush| {
-        flush.change = Some(|rows| {
-            let row = row_at(rows);
-            let at = rows.schema.measure_index("bytes").unwrap();
-            if let MeasureColumn::Integers(values) = &mut rows.measures[at] {
-                values[row] += 1;
-            }
-        });
-    })
-    .await;
+    let (_, report) =
+        miscounted(some_events(), |events| *events[60].values.entry("bytes").or_default() += 1).await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
     let difference = &report.differences[0];
     assert_eq!(difference.at, ComparedPart::Bucket(bucket(day(), 5)));
@@ -87,34 +89,20 @@ fn crowd() -> Vec<TestEvent> {
 
 #[tokio::test]
 async fn one_changed_register_is_found() {
-    let mut world = World::new(1).await;
-    let blocks = world.blocks(&crowd());
-    let mut flush = world.flushes(&blocks).remove(&bucket(day(), 5)).unwrap();
-    flush.change = Some(|rows| {
-        let at = rows.schema.measure_index("visitors").unwrap();
-        let MeasureColumn::Uniques(values) = &mut rows.measures[at] else { panic!("visitors are unique") };
-        assert!(values[0].is_estimated());
-        // A hash that no visitor has, with the highest rank.
-        values[0].insert(1 << 50);
-    });
-    world.commit_flush(bucket(day(), 5), flush).await;
-    let report = world.verify(day()).await;
+    // The hash of this visitor has a higher rank than any other of its register.
+    let rank = |visitor: &u32| (visitor_hash(format!("v{visitor}").as_bytes()) << 14).leading_zeros();
+    let (_, report) =
+        miscounted(crowd(), |events| events[0].visitor = (6_000..100_000).max_by_key(rank)).await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
     assert_eq!(report.differences[0].differs, DifferenceKind::Measure("visitors".into()));
 }
 
 #[tokio::test]
 async fn visitors_that_are_counted_wrongly_everywhere_are_found_by_the_second_count() {
-    let (_, report) = changed(1, |flush| {
-        flush.change = Some(|rows| {
-            let at = rows.schema.measure_index("visitors").unwrap();
-            let MeasureColumn::Uniques(values) = &mut rows.measures[at] else {
-                panic!("visitors are unique")
-            };
-            for (row, value) in values.iter_mut().enumerate() {
-                value.insert((row as u64 + 1) << 40);
-            }
-        });
+    let (_, report) = miscounted(some_events(), |events| {
+        for (visitor, event) in (0..).zip(events) {
+            event.visitor = Some(visitor);
+        }
     })
     .await;
     let seconds = report
@@ -126,22 +114,9 @@ async fn visitors_that_are_counted_wrongly_everywhere_are_found_by_the_second_co
 
 #[tokio::test]
 async fn a_missing_row_is_found() {
-    let (_, report) = changed(4, |flush| {
-        flush.change = Some(|rows| {
-            // Removes the last row.
-            let len = rows.len() - 1;
-            rows.site.truncate(len);
-            rows.url.truncate(len);
-            rows.bucket.truncate(len);
-            for column in &mut rows.dimensions {
-                column.truncate(len);
-            }
-            for column in &mut rows.measures {
-                column.resize(len);
-            }
-        });
-    })
-    .await;
+    let mut all = some_events();
+    all[119].url = "/once".to_owned();
+    let (_, report) = miscounted(all, |events| events.truncate(119)).await;
     let rows = report.differences.iter().filter(|found| found.differs == DifferenceKind::Row);
     let rows: Vec<_> = rows.collect();
     assert_eq!(rows.len(), 1, "{:#?}", report.differences);
@@ -150,11 +125,9 @@ async fn a_missing_row_is_found() {
 
 #[tokio::test]
 async fn changed_facts_are_found_but_for_repeated_events() {
-    let (_, report) = changed(4, |flush| {
-        flush.change = Some(|rows| {
-            rows.facts[0].facts.late += 1;
-            rows.facts[1].facts.duplicate += 7;
-        });
+    // The table also reports repeated events, which no block has.
+    let (_, report) = changed(&crowd()[..40], |_, flush| {
+        flush.queried.insert(flush.raw.clone())[0].sealed_at_ms += 3_600_000;
     })
     .await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
@@ -163,7 +136,7 @@ async fn changed_facts_are_found_but_for_repeated_events() {
 
 #[tokio::test]
 async fn an_extra_block_and_a_lost_one_are_found() {
-    let (_, report) = changed(4, |flush| {
+    let (_, report) = changed(&some_events(), |_, flush| {
         let mut extra = flush.raw[0].clone();
         extra.seq += 1_000;
         flush.raw.push(extra);
@@ -174,15 +147,19 @@ async fn an_extra_block_and_a_lost_one_are_found() {
         "{:#?}",
         report.differences
     );
-    let (_, report) = changed(4, |flush| drop(flush.raw.remove(3))).await;
+    let (_, report) = changed(&some_events(), |_, flush| drop(flush.raw.remove(3))).await;
     assert!(
         report.differences.iter().any(|found| found.differs == DifferenceKind::Blocks),
         "{:#?}",
         report.differences
     );
-    let (_, report) = changed(4, |flush| flush.raw.push(flush.raw[0].clone())).await;
+    let (_, report) = changed(&some_events(), |_, flush| {
+        flush.queried = Some(flush.raw.clone());
+        flush.raw.push(flush.raw[0].clone());
+    })
+    .await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
-    assert!(report.differences[0].stored.ends_with("twice"));
+    assert!(report.differences[0].stored.contains("other numbers of blocks"), "{:#?}", report.differences);
 }
 
 #[tokio::test]
@@ -205,17 +182,20 @@ async fn commits_that_cover_one_block_twice_are_found_replaced_or_not() {
 
 #[tokio::test]
 async fn truncated_changed_and_missing_segments_are_found_of_commits_and_of_compacted_days() {
-    for compacted in [false, true] {
+    for (compacted, is_frozen, files) in [(false, false, 2), (true, false, 2), (true, true, 3)] {
         let mut world = World::new(4).await;
         world.commit(&events(1, 200, day(), &[5, 6])).await;
         if compacted {
             jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
         }
+        if is_frozen {
+            world.freeze(day()).await;
+        }
         assert_equal(&world.verify(day()).await);
         let history = world.catalog.current();
         let mut named = history.referenced_paths();
-        named.retain(|path| path.starts_with("rollup/") || path.starts_with("raw/"));
-        assert!(named.len() >= 4);
+        named.retain(|path| ["rollup/", "raw/", "days/"].iter().any(|folder| path.starts_with(folder)));
+        assert!(named.len() >= files, "{named:?}");
         for path in named {
             let whole = world.store.get(&path).await.unwrap();
             for damage in 0..4 {
@@ -230,9 +210,8 @@ async fn truncated_changed_and_missing_segments_are_found_of_commits_and_of_comp
                     _ => world.store.delete(&path).await.unwrap(),
                 }
                 let report = world.verify(day()).await;
-                // Verify does not read the bloom filter of URLs, but all other bytes.
                 let found = report.differences.iter().any(|found| found.differs == DifferenceKind::Object);
-                assert!(found || damage == 2, "{path}, {damage}: {:#?}", report.differences);
+                assert!(found, "{path}, {damage}: {:#?}", report.differences);
             }
             world.store.put(&path, whole).await.unwrap();
             assert_equal(&world.verify(day()).await);
@@ -241,30 +220,16 @@ async fn truncated_changed_and_missing_segments_are_found_of_commits_and_of_comp
 }
 
 #[tokio::test]
-async fn a_changed_row_of_a_compacted_bucket_and_of_a_day_is_found() {
-    // Compaction copies an error of a commit into both kinds of rows. Only raw events reveal it.
-    let (world, report) = changed(4, |flush| {
-        flush.change = Some(|rows| {
-            let at = rows.schema.measure_index("load_ms").unwrap();
-            let MeasureColumn::Distributions(values) = &mut rows.measures[at] else {
-                panic!("a distribution")
-            };
-            values[0].record(77);
-        });
-    })
-    .await;
+async fn a_changed_row_of_a_compacted_bucket_is_found() {
+    // Compaction copies an error of a commit into the parts. Only raw events reveal it.
+    let (world, report) =
+        miscounted(some_events(), |events| _ = events[0].values.insert("load_ms", 777)).await;
     assert_eq!(report.different, 1);
     jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
     let report = world.verify(day()).await;
     assert_eq!(report.different, 1, "{:#?}", report.differences);
     assert_eq!(report.differences[0].differs, DifferenceKind::Measure("load_ms".into()));
-    assert_eq!(report.days, 1, "the day's rows are those of its five-minute rows");
-    // Without five-minute rows, verify compares the day itself with raw events.
-    world.clock.set(day().end().plus(days(10)));
-    jobs::expire(&world.context(1), &Default::default()).await.unwrap().unwrap();
-    let report = world.verify(day()).await;
-    assert_eq!(report.different, 1, "{:#?}", report.differences);
-    assert_eq!(report.differences[0].at, ComparedPart::Day(day()));
+    assert_eq!(report.days, 1, "the parts have the events of the tables");
 }
 
 #[tokio::test]

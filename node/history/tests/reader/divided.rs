@@ -70,7 +70,7 @@ fn flushed_tables(world: &World) -> Vec<v1::Segment> {
 
 #[tokio::test]
 async fn shards_keep_their_facts_in_flushed_and_compacted_tables() {
-    let mut world = World::of_tables(4).await;
+    let mut world = World::new(4).await;
     let mut memory = commit_mixed(&mut world, 200, 0).await;
     memory.extend(commit_mixed(&mut world, 300, 600_000).await);
     assert!(late_and_rejected(memory.iter().map(|(_, frame)| frame))[0] > 0);
@@ -85,7 +85,7 @@ async fn shards_keep_their_facts_in_flushed_and_compacted_tables() {
 #[tokio::test]
 async fn shards_keep_their_facts_in_large_tables() {
     for seal_after_ms in [0, 600_000] {
-        let mut world = World::of_tables(4).await;
+        let mut world = World::new(4).await;
         let memory = commit_mixed(&mut world, 8_000, seal_after_ms).await;
         let tables = flushed_tables(&world);
         assert!(tables[0].size_bytes > 256 << 10);

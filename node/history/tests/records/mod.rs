@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_history::day::DayStart;
+use tidemark_history::format::STORE_FORMAT;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::blocks::block::ProducerId;
@@ -58,6 +59,7 @@ pub fn commit(
         coverage: vec![v1::ShardCoverage { shard: 1, coverage: Some(blocks(seqs).to_wire()) }],
         sites: vec![format!("{writer}.example.com")],
         site_ranges: Vec::new(),
+        format: STORE_FORMAT,
     }
 }
 
@@ -86,6 +88,7 @@ pub fn replacement(attempt: u64, replaced: &[(BucketStart, u64)]) -> v1::Replace
                 coverage: Some(segment(&ObjectPath::Coverage { day: start, attempt })),
                 local_midnights: vec![],
                 sites: vec![],
+                format: STORE_FORMAT,
                 ..v1::ReplacedDay::default()
             }),
         }

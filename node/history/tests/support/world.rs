@@ -13,15 +13,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tidemark_history::catalog::commit::{CommitOutcome, commit};
+use tidemark_history::catalog::replacement::replace;
 use tidemark_history::catalog::{Catalog, CatalogSettings, RefreshScope};
 use tidemark_history::day::DayStart;
-use tidemark_history::format::EncodedSegment;
-use tidemark_history::format::rows::{RowGroup, write_row_groups};
 use tidemark_history::format::scan::{Footer, Selection};
 use tidemark_history::format::table::TableWriter;
+use tidemark_history::format::{EncodedSegment, STORE_FORMAT};
 use tidemark_history::jobs::verify::{Verifier, VerifyReport};
 use tidemark_history::jobs::{self, JobContext, JobSettings};
-use tidemark_history::legacy::raw_v2::write_raw;
 use tidemark_history::store::Store;
 use tidemark_history::store::faults::FaultyStore;
 use tidemark_history::store::paths::{BucketSegment, ObjectPath};
@@ -172,17 +171,7 @@ pub fn new_schema() -> Arc<Schema> {
     schema(&["colour", "device", "country"], &measures)
 }
 
-/// Form in which a world commits its events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Format 2.
-    RowsAndRaw,
-    /// Format 3.
-    Table,
-}
-
 pub struct World {
-    pub format: Format,
     /// Size of the row groups of commits.
     pub group_rows: usize,
     pub inner: Arc<InMemory>,
@@ -214,7 +203,6 @@ impl World {
         clock.set(day().end());
         let shards = ShardCount::new(shards).unwrap();
         Self {
-            format: Format::RowsAndRaw,
             group_rows: 40,
             inner,
             faulty,
@@ -228,10 +216,6 @@ impl World {
             seq: 0,
             job_contexts: AtomicI64::new(0),
         }
-    }
-
-    pub async fn of_tables(shards: u32) -> Self {
-        Self { format: Format::Table, ..Self::new(shards).await }
     }
 
     pub fn settings(&self, seed: u64) -> JobSettings {
@@ -329,16 +313,16 @@ impl World {
     pub async fn commit_flush_as(&self, writer: &str, attempt: u64, bucket: BucketStart, flush: Flush) {
         let number = self.catalog.current().next_number(bucket);
         let name = BucketSegment { bucket, writer: NodeId::new(writer).unwrap(), attempt };
-        let mut site_ranges = Vec::new();
-        let (rollup, raw) = match self.format {
-            Format::RowsAndRaw => self.put_rows_and_raw(name, &flush).await,
-            Format::Table => {
-                let table = self.table(&name, &flush.raw);
-                site_ranges.clone_from(&table.site_ranges);
-                let table = self.put(ObjectPath::Raw(name), table).await;
-                (table.clone(), table)
-            }
-        };
+        let table = self.table(&name, &flush.raw);
+        let mut site_ranges = table.site_ranges.clone();
+        let raw = self.put(ObjectPath::Raw(name.clone()), table).await;
+        let mut rollup = raw.clone();
+        if let Some(blocks) = &flush.queried {
+            let name = BucketSegment { attempt: !attempt, ..name };
+            let table = self.table(&name, blocks);
+            site_ranges.clone_from(&table.site_ranges);
+            rollup = self.put(ObjectPath::Raw(name), table).await;
+        }
         let coverage = |(shard, bucket): &(ShardId, Arc<Frame>)| v1::ShardCoverage {
             shard: shard.get(),
             coverage: Some(flush.coverage.as_ref().unwrap_or(bucket.coverage()).to_wire()),
@@ -354,6 +338,7 @@ impl World {
             coverage: flush.rollups.iter().map(coverage).collect(),
             sites: Vec::new(),
             site_ranges,
+            format: STORE_FORMAT,
         };
         match commit(&self.store, number, &message).await.unwrap() {
             CommitOutcome::Committed(record) => self.catalog.note_commit(record),
@@ -361,16 +346,30 @@ impl World {
         }
     }
 
-    async fn put_rows_and_raw(&self, name: BucketSegment, flush: &Flush) -> (v1::Segment, v1::Segment) {
-        let groups = flush.groups(&self.schema);
-        let groups: Vec<RowGroup<'_>> =
-            groups.iter().map(|(shards, rows)| RowGroup { shards, rows }).collect();
-        let rollup = write_row_groups(&groups, 300, self.shards).unwrap();
-        let raw = write_raw(&flush.raw, self.shards).unwrap();
-        (
-            self.put(ObjectPath::BucketRows(name.clone()), rollup).await,
-            self.put(ObjectPath::Raw(name), raw).await,
-        )
+    /// Returns the record that is in effect for a day.
+    pub fn record(&self, of: DayStart) -> v1::ReplacedDay {
+        self.catalog.current().day(of).unwrap().record().unwrap().encode()
+    }
+
+    /// Stores a record that no job has made.
+    pub async fn replace(&self, day: v1::ReplacedDay) {
+        let shard_count = self.shards.get();
+        let message =
+            v1::Replacement { shard_count, writer: "hand".into(), days: vec![day], ..Default::default() };
+        replace(&self.store, self.catalog.current().next_replacement(), &message).await.unwrap();
+        self.refresh().await;
+    }
+
+    /// Makes a compacted day a frozen one, with the same numbers.
+    pub async fn freeze(&self, of: DayStart) {
+        let context = self.context(3);
+        let mut record = self.record(of);
+        for table in std::mem::take(&mut record.five_minutes) {
+            record.five_minutes.extend(jobs::five_minute_rows(&context, of, &table).await.unwrap());
+        }
+        record.days = jobs::rows_of_day(&context, self.catalog.current().day(of).unwrap()).await.unwrap();
+        record.cold.clear();
+        self.replace(record).await;
     }
 
     /// Writes the table of these blocks, with two duplicates of the first site.
@@ -454,30 +453,8 @@ pub struct Flush {
     pub rollups: Vec<(ShardId, Arc<Frame>)>,
     /// Replaces the coverage of each rollup.
     pub coverage: Option<Coverage>,
-    /// Changes the rows before they are written.
-    pub change: Option<fn(&mut SegmentRows)>,
-}
-
-impl Flush {
-    fn groups(&self, schema: &Arc<Schema>) -> Vec<(Vec<ShardId>, SegmentRows)> {
-        let group = |rollups: &[(ShardId, Arc<Frame>)]| {
-            let shards: Vec<ShardId> = rollups.iter().map(|&(shard, _)| shard).collect();
-            let parts: Vec<FramePart<'_>> = rollups
-                .iter()
-                .map(|(_, bucket)| FramePart { shard: shards[0], bucket, start: bucket.start() })
-                .collect();
-            let mut rows = SegmentRows::of(schema, &parts);
-            for facts in &mut rows.facts {
-                facts.facts.duplicate = 2;
-            }
-            (shards, rows)
-        };
-        let mut groups: Vec<_> = self.rollups.chunks(2).map(group).collect();
-        if let Some(change) = self.change {
-            change(&mut groups[0].1);
-        }
-        groups
-    }
+    /// Blocks of a second table, which queries read in place of the raw events.
+    pub queried: Option<Vec<v1::Block>>,
 }
 
 /// Returns the part of a block that a bucket's archive has.

@@ -46,7 +46,9 @@ impl NodeHistory {
             return Ok(());
         }
         let history = catalog.current();
-        let Some(record) = history.day(day).and_then(|day| day.record()) else { return Ok(()) };
+        // The converter restores the coverage of a day with old files.
+        let readable = history.day(day).filter(|day| !day.has_old_files());
+        let Some(record) = readable.and_then(|day| day.record()) else { return Ok(()) };
         let began = Instant::now();
         if let Err(error) = restore_coverage(&self.store, self.shards, record).await {
             tracing::error!(%error, %day, "cannot restore the coverage of a day");

@@ -2,8 +2,10 @@
 
 use super::DayMaintainer;
 use crate::replication::routing::ShardRouting;
+use std::time::Duration;
 use tidemark_history::convert;
 use tidemark_history::jobs::merge::BYTES_PER_EVENT;
+use tidemark_history::rules::StoreRules;
 use tidemark_history::store::probe::raise_format;
 use tidemark_server::work::budget::Owner;
 use tokio::time::Instant;
@@ -47,9 +49,15 @@ impl DayMaintainer {
         let Ok(_memory) = self.job_contexts.merge_memory.reserve(&Owner::default(), bytes) else {
             return false;
         };
+        // No raw events expire under rules that cannot be read.
+        let agreed = self.rules.agreed(&routing.view).await.unwrap_or_else(|_| {
+            let mut own = StoreRules::clone(self.job_contexts.rules());
+            own.retention.raw = Duration::MAX;
+            own
+        });
+        let context = self.job_contexts.with_rules(&agreed).unwrap_or(context);
         let began = Instant::now();
-        let converting = convert::run(&context, &step, &self.job_contexts.rules().schema);
-        match stop.run_until_cancelled(converting).await {
+        match stop.run_until_cancelled(convert::run(&context, &step, &agreed)).await {
             None | Some(Ok(false)) => false,
             Some(Ok(true)) => {
                 self.replaced(step.days.len()).await;
@@ -65,9 +73,8 @@ impl DayMaintainer {
             Some(Err(error)) => {
                 self.meter.store_failures.inc();
                 tracing::warn!(%error, day = %step.days[0], "cannot convert a day; retrying later");
-                if error.is_damage() {
-                    self.skip_damaged(&step.days, began);
-                }
+                // Whatever the cause, the older days get their turn.
+                self.skip_for_a_while(&step.days, began);
                 false
             }
         }

@@ -217,7 +217,7 @@ impl DayHistory {
     /// Returns false if the [converter](crate::convert) has work with the day.
     pub fn is_converted(&self) -> bool {
         self.record().is_none_or(|record| record.format >= STORE_FORMAT)
-            && self.commits().flat_map(|commit| commit.segments()).all(is_table)
+            && self.commits().all(|commit| commit.format() >= STORE_FORMAT)
     }
 
     /// Returns true if the day has files that only the converter can change. Queries still read its sums.

@@ -54,7 +54,8 @@ pub(crate) fn open_file(
 ) -> Result<(ParquetMetaData, Bytes), SegmentError> {
     let path = &segment.path;
     if bytes.len() as u64 != segment.size_bytes || xxh3_64(bytes) != segment.checksum {
-        let what = format!("its {} bytes are not the {} committed", bytes.len(), segment.size_bytes);
+        let what =
+            format!("its {} bytes differ from the {} that were committed", bytes.len(), segment.size_bytes);
         return Err(SegmentError::Damaged { path: path.clone(), what });
     }
     let footer =

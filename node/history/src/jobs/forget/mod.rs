@@ -12,7 +12,7 @@ mod cold;
 use super::files::ObjectError;
 use super::files::site_events::SiteEvents;
 use super::merge::compacted;
-use super::steps::day::{check_damage, check_files};
+use super::steps::day::{check_damage, check_no_old_files};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::steps::tables::{ReplacedTables, put_table, replace_tables};
 use super::{JobContext, JobError};
@@ -131,7 +131,7 @@ async fn without_visitor(
     times: &mut TimesBySegment,
 ) -> Result<(ForgetReport, Option<DayRecord>), JobError> {
     let Some(day) = history.day(day) else { return Ok((ForgetReport::default(), None)) };
-    check_files(day)?;
+    check_no_old_files(day)?;
     let mut before = day.event_files();
     let mut is_in_cold = false;
     if let DayForm::Compacted { .. } = day.form() {

@@ -7,17 +7,20 @@
 use crate::catalog::replacement::ReplacementRecord;
 use crate::catalog::{DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
+use crate::jobs::coverage::mend_coverage;
 use crate::jobs::files::cold_output::Division;
 use crate::jobs::frozen::compacted_rows;
 use crate::jobs::rebuild::with_earlier_rebuilds;
 use crate::jobs::steps::cold_day::make_cold_day;
-use crate::jobs::steps::day::{check_damage_except, check_files, collect_sites, open_queried, with_coverage};
+use crate::jobs::steps::day::{
+    check_damage_except, check_no_old_files, collect_sites, open_queried, with_coverage,
+};
 use crate::jobs::steps::repeated_blocks::without_repeated_blocks;
 use crate::jobs::steps::replace::{
     MAX_ATTEMPTS, ReplaceAttempt, check_new_segments, is_outdated, replace, replace_checked,
 };
 use crate::jobs::steps::tables::{Runs, with_tables};
-use crate::jobs::{JobContext, JobError, restore_coverage};
+use crate::jobs::{JobContext, JobError};
 use futures::future::BoxFuture;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -95,11 +98,9 @@ pub fn repair(
                 day.commits().next().is_some() || !day.form().five_minutes().is_empty()
             };
             let Some(committed) = history.day(day).filter(has_inputs) else { return Ok(None) };
-            check_files(committed)?;
-            if let Some(record) = committed.record()
-                && context.catalog.day_coverage(day).await.is_err_and(|error| error.is_damage())
-            {
-                restore_coverage(&context.segments().store, context.settings.shards, record).await?;
+            check_no_old_files(committed)?;
+            if let Some(record) = committed.record() {
+                mend_coverage(context, record).await?;
             }
             let remaking =
                 async { remade(context, &without_repeated_blocks(context, committed).await?).await };

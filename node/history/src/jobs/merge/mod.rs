@@ -29,7 +29,7 @@ pub use commits::repair;
 pub use plan::{due_since, plan};
 pub use schedule::{Schedule, Step};
 
-use super::steps::day::{check_damage, check_files};
+use super::steps::day::{check_damage, check_no_old_files};
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated};
 use super::{JobContext, JobError};
 use crate::catalog::replacement::ReplacementRecord;
@@ -101,7 +101,7 @@ pub async fn compact(
     while lost_races < MAX_ATTEMPTS {
         let history = context.catalog.current();
         check_damage(&history, day)?;
-        history.day(day).map_or(Ok(()), |day| check_files(day))?;
+        history.day(day).map_or(Ok(()), |day| check_no_old_files(day))?;
         let Some(step) = history.day(day).and_then(|day| plan::day_step(day, &schedule)) else {
             return Ok(last);
         };

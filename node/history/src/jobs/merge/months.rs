@@ -78,22 +78,19 @@ fn waits_since(history: &History, schedule: &Schedule, first: DayStart) -> Event
 /// Returns the first and the last day of the next move.
 fn due_days(history: &History, schedule: &Schedule) -> Option<(DayStart, DayStart)> {
     let expired = DayStart::containing(schedule.now.minus(schedule.keep_raw)).previous()?;
-    // The converter begins with the newest day, and the second half of a local day must not move before the first.
-    let mut unconverted = history.all_days().filter(|day| !day.is_converted()).map(|day| day.start());
-    if unconverted
-        .any(|day| day <= expired && !schedule.skipped.contains(&day) && history.damage_of(day).is_empty())
-    {
-        return None;
-    }
-    let is_ready = |day: &DayStart| {
-        *day <= expired && !will_become_cold(history, *day) && history.damage_of(*day).is_empty()
+    let is_converted = |day: DayStart| history.day(day).is_none_or(|day| day.is_converted());
+    let is_sound = |day: DayStart| history.damage_of(day).is_empty();
+    let is_ready = |&day: &DayStart| {
+        // The converter begins with the newest day, and the second half of a local day must not move before the first.
+        let waits = day.previous().is_some_and(|before| !is_converted(before) && is_sound(before));
+        day <= expired && !will_become_cold(history, day) && is_converted(day) && is_sound(day) && !waits
     };
     let mut firsts = BTreeSet::new();
     for day in history.all_days() {
         let DayForm::Cold { cold } = day.form() else { continue };
         let waiting: BTreeSet<u32> =
             cold.iter().map(|part| part.expires_with_day_s).filter(|&start| start != 0).collect();
-        if !waiting.is_empty() && history.damage_of(day.start()).is_empty() {
+        if !waiting.is_empty() && is_sound(day.start()) {
             firsts.extend(waiting.into_iter().filter_map(DayStart::from_unix_seconds));
         }
     }

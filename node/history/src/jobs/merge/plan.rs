@@ -41,7 +41,7 @@ pub fn plan(history: &History, schedule: &Schedule) -> Vec<Step> {
         .filter(|step| is_whole(step.day))
         .collect();
     // A visitor would count twice if the events of a day went into its month one after the other.
-    let mut expired = days().filter(|day| schedule.has_expired(day.start()));
+    let mut expired = days().filter(|day| day.is_converted() && schedule.has_expired(day.start()));
     if expired.all(|day| due_commits(day, schedule).is_empty() || !is_whole(day.start())) {
         steps.extend(month_step(history, schedule));
     }

@@ -16,13 +16,13 @@ pub(crate) use parts::with_earlier_rebuilds;
 
 use super::files::row_files::first_bucket;
 use super::merge::repair;
-use super::steps::day::{check_damage, check_files, with_coverage};
+use super::steps::day::{check_damage, check_hidden_events, check_no_old_files, with_coverage};
 use super::steps::repeated_blocks::without_repeated_blocks;
 use super::steps::replace::{MAX_ATTEMPTS, ReplaceAttempt, is_outdated, replace};
 use super::{JobContext, JobError};
 use crate::catalog::part::have_many_sites;
 use crate::catalog::replacement::ReplacementRecord;
-use crate::catalog::{DamageScope, DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
+use crate::catalog::{DayForm, DayHistory, DayRecord, History, HistoryFault, RefreshScope};
 use crate::day::DayStart;
 use futures::future::BoxFuture;
 use parts::with_rebuilt_parts;
@@ -139,7 +139,7 @@ impl RebuildRequest {
 /// # Errors
 /// If one of them cannot be recounted.
 fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketStart>, RebuildError> {
-    check_files(day)?;
+    check_no_old_files(day)?;
     let record = day.next_record();
     // Nothing is left to recount of a bucket that has lost all of its commits.
     let is_lost = |bucket: BucketStart| {
@@ -160,12 +160,7 @@ fn buckets_of(day: &DayHistory, request: &RebuildRequest) -> Result<Vec<BucketSt
 }
 
 fn check(history: &History, day: DayStart, request: &RebuildRequest) -> Result<(), JobError> {
-    // An unreadable replacement may name any day, and may be in effect for this one. An unreadable commit names raw events
-    // that no other record names: a rebuild would lose them for good.
-    let hidden = history.damage_of(day).iter().any(|damage| {
-        damage.scope == DamageScope::Everything || matches!(damage.fault, HistoryFault::Unreadable(_))
-    });
-    if request.repairs(day) && !hidden { Ok(()) } else { check_damage(history, day) }
+    if request.repairs(day) { check_hidden_events(history, day) } else { check_damage(history, day) }
 }
 
 /// Drops the repeated commits of days that cannot be recounted, and removes these days from `days`. Returns the last replacement.

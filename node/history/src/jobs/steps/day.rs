@@ -1,7 +1,7 @@
 //! Inputs of a day's next record.
 
 use crate::catalog::replacement::DayCoverage;
-use crate::catalog::{DayHistory, DayRecord, History, HistoryFault};
+use crate::catalog::{DamageScope, DayHistory, DayRecord, History, HistoryFault};
 use crate::day::DayStart;
 use crate::jobs::files::inputs::{InputGroup, SegmentInput, by_schema};
 use crate::jobs::{JobContext, JobError};
@@ -30,8 +30,18 @@ pub(crate) fn check_damage_except(
     first.map_or(Ok(()), |damage| Err(JobError::Damaged { day, damage: Box::new(damage) }))
 }
 
+/// Like [`check_damage`], for a job that makes the whole day again from its raw events.
+pub(crate) fn check_hidden_events(history: &History, day: DayStart) -> Result<(), JobError> {
+    // An unreadable replacement may name any day, and may be in effect for this one. An unreadable commit names raw events
+    // that no other record names: the job would lose them for good.
+    let hidden = history.damage_of(day).iter().any(|damage| {
+        damage.scope == DamageScope::Everything || matches!(damage.fault, HistoryFault::Unreadable(_))
+    });
+    if hidden { check_damage(history, day) } else { Ok(()) }
+}
+
 /// Fails if a day has files that only the converter can change.
-pub(crate) fn check_files(day: &DayHistory) -> Result<(), JobError> {
+pub(crate) fn check_no_old_files(day: &DayHistory) -> Result<(), JobError> {
     if day.has_old_files() { Err(JobError::Unconverted(day.start())) } else { Ok(()) }
 }
 
