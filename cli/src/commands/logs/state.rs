@@ -77,10 +77,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     #[test]
-    fn the_state_of_a_site_is_found_under_another_spelling_and_once_the_node_names_its_store() {
+    fn the_state_of_a_site_is_found_under_another_spelling_and_under_the_address_of_the_node() {
         let imports = tempfile::tempdir().unwrap();
         let folder = |store, site| site_folder(imports.path(), "http://n:1", store, site).unwrap();
-        fs::create_dir_all(folder("", "www.a.example").join("log")).unwrap();
+        fs::create_dir_all(imports.path().join("http___n_1/www.a.example/log")).unwrap();
         assert_eq!(folder("s1", "a.example"), imports.path().join("s1/www.a.example"));
         assert!(folder("s1", "a.example").join("log").exists());
         assert_eq!(folder("s2", "a.example"), imports.path().join("s2/a.example"));
