@@ -7,11 +7,13 @@ use crate::forwarding::ForwardingTargets;
 use crate::sites::Sites;
 use axum::http::HeaderName;
 use ipnet::IpNet;
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 use tidemark_client::SyncPolicy;
 use tidemark_model::data::web::canonical::KeepParams;
+use tidemark_model::data::web::visitor::edge_id;
 use tidemark_proto::MAX_BATCH_BYTES;
 use tidemark_server::settings::{Flag, values};
 
@@ -19,7 +21,7 @@ tidemark_server::settings! {
     /// Settings of an edge.
     #[derive(Clone, Debug)]
     pub struct EdgeConfig {
-        /// Folder for undelivered events and the salt of the day
+        /// Folder for undelivered events, running visits and salts
         ///
         /// Use a persistent disk. Only one edge at a time can use the folder.
         pub spool: PathBuf = PathBuf::from("tidemark-edge") => Flag::path("FOLDER").under("Edge"),
@@ -39,11 +41,11 @@ tidemark_server::settings! {
         /// A longer time makes larger blocks, which cost nodes less. A shorter one replies sooner.
         pub batch_age: Duration = Duration::from_millis(10) => Flag::timeout().under("Edge"),
 
-        /// Number of trusted proxies in front of the edge that set X-Forwarded-For
+        /// Number of proxies in front of the edge that add to X-Forwarded-For [default: those of --proxy-networks, and Cloudflare]
         ///
-        /// The client's address is that many entries from the end of the header. 0 uses the address of the connection. If the number is too
-        /// high, clients can forge their address.
-        pub trusted_proxies: u32 => Flag::count().under("Limits"),
+        /// The client's address is then that many entries from the end of the header, whoever sends it. 0 uses the address of the connection.
+        /// If the number is too high, clients can forge their address.
+        pub trusted_proxies: Option<u32> => Flag::count().optional().example("2").under("Limits"),
 
         /// Header in which a trusted proxy reports the client's address [default: X-Forwarded-For]
         ///
@@ -51,9 +53,9 @@ tidemark_server::settings! {
         /// what clients send in it. Requests without the header follow --trusted-proxies.
         pub client: Option<HeaderName> => Flag::new("HEADER", address::header).optional().example("CF-Connecting-IP").under("Limits"),
 
-        /// Networks from which trusted proxies connect, separated by commas [default: all]
+        /// Networks from which trusted proxies connect, separated by commas [default: this machine and private networks]
         ///
-        /// The headers of other connections tell neither an address nor a place. Set this if clients can reach the edge directly.
+        /// The headers of other connections tell neither an address nor a place. With --trusted-proxies or --client, the default is all networks.
         pub proxy_networks: Vec<IpNet> => Flag::new("NETWORK", values::network).list().example("10.0.0.0/8").under("Limits"),
 
         /// Addresses and networks whose events do not count, separated by commas
@@ -104,6 +106,8 @@ tidemark_server::settings! {
         pub keep_params: KeepParams,
         /// Identification of visitors.
         pub visitor: VisitorMode = VisitorMode::Daily { key: None },
+        /// Start of the paths under which the port serves the edge's routes.
+        pub path: String,
         /// Counts requests that ask not to be tracked (`DNT`, `Sec-GPC`).
         pub ignore_do_not_track: bool,
     }
@@ -127,6 +131,14 @@ impl EdgeConfig {
             return Err(ConfigError::NoNodes);
         }
         Ok(())
+    }
+
+    /// Returns a hash of the settings that would give other events for a post that goes to another edge.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let ignored: BTreeSet<_> = self.ignore_addresses.iter().collect();
+        let shaping =
+            (&self.visitor, self.places, self.keep_params.lines(), ignored, self.other_regions.len());
+        edge_id(format!("{shaping:?}").as_bytes())
     }
 
     /// Returns the addresses of the nodes without their scheme.

@@ -1,7 +1,7 @@
 //! Entry points for `tests/fuzz/`: posts of browsers and servers without a port.
 
 use crate::event::place::{PlaceDetail, Places};
-use crate::event::visitor::{VisitorMode, Visitors};
+use crate::event::visitor::Visitors;
 use crate::event::{EventBuilder, RequestContext};
 use crate::known_sites::KnownSites;
 use crate::post::{self, Post, PostedEvent};
@@ -9,8 +9,6 @@ use crate::story::{StoryCache, StoryReader};
 use parking_lot::Mutex;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
-use std::sync::Arc;
 use tidemark_model::data::events::event::{MAX_DIMENSION_BYTES, TimeRules};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::{self, KeepParams};
@@ -37,8 +35,6 @@ impl fmt::Debug for Collector {
 impl Default for Collector {
     /// Creates a collector without countries and with a fixed visitor key.
     fn default() -> Self {
-        let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
-        let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         Self(EventBuilder {
             sites: KnownSites::default(),
             agents: Mutex::default(),
@@ -46,7 +42,7 @@ impl Default for Collector {
             keep_params: KeepParams::default(),
             places: Places { database: None, detail: PlaceDetail::None },
             ignored_addresses: Vec::new(),
-            visitors,
+            visitors: Visitors::fixed(),
         })
     }
 }

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! browsers, servers ──> http.rs: site, origin, rate     sites.rs, address.rs
+//!                          │ <──> peers: the edge that owns the site
 //!                          │ post ──> story: headline, authors ──> event: canonical URL, device, place, visitor
 //!                       intake: batches ──> tidemark-client: blocks ──> disk, nodes
 //! ```
@@ -19,7 +20,10 @@ pub mod fuzzing;
 mod intake;
 mod known_sites;
 mod metrics;
+mod peers;
 mod post;
+mod private_file;
+mod readers;
 mod sites;
 mod story;
 mod trackers;
@@ -41,13 +45,12 @@ use crate::event::place::Places;
 use crate::event::visitor::Visitors;
 use crate::forwarding::Forwarder;
 use crate::intake::{Intake, IntakeParts};
+use crate::peers::check_in::CheckIn;
+use crate::peers::{Peers, PeersParts};
 use crate::post::refused_events::RefusedEvents;
-use crate::post::retries::Retries;
+use crate::readers::ReaderMemory;
 use crate::story::StoryCache;
-use crate::visits::Visits;
 use crate::visits::budget::{EvictionLog, MemoryBudget};
-use crate::visits::restart::ReaderMemory;
-use crate::visits::texts::VisitTexts;
 use futures::future::{BoxFuture, Either};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -59,6 +62,7 @@ use tidemark_client::ClientError;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::Clock;
+use tidemark_proto::v1;
 use tidemark_server::access::Access;
 use tidemark_server::net::link::Connect;
 use tidemark_server::net::listener::{self, Handlers, Limits};
@@ -76,6 +80,9 @@ const MAX_ADDRESSES: usize = 65_536;
 const ADDRESS_BURST_SECONDS: u32 = 10;
 /// Burst of a site, in seconds of its rate.
 const SITE_BURST_SECONDS: u32 = 2;
+/// Longest time for which posts wait to go to another edge together.
+const MAX_GATHER: Duration = Duration::from_millis(5);
+const PASSING_BYTES: u64 = 64 << 20;
 
 /// Dependencies of an edge besides its settings.
 pub struct EdgeParts {
@@ -87,11 +94,11 @@ pub struct EdgeParts {
     pub access: Access,
     /// Certificates of the port.
     pub tls: Option<MemberTls>,
-    /// Opens connections to nodes.
+    /// Opens connections to nodes and other edges.
     pub connect: Arc<dyn Connect>,
     /// Producer id for a new spool: 128 random bits.
     pub producer: ProducerId,
-    /// Source of randomness for daily salts.
+    /// Source of randomness for salts and keys.
     pub entropy: RandomSource,
     /// Places of addresses, if there is a database.
     pub geo: Option<PlaceDatabase>,
@@ -117,6 +124,9 @@ pub enum StartError {
         /// Error of the operating system.
         source: std::io::Error,
     },
+    /// The operating system fails.
+    #[error("cannot get random numbers: {0}")]
+    Random(std::io::Error),
     /// The port is unusable.
     #[error("cannot use the port: {0}")]
     Listener(std::io::Error),
@@ -170,50 +180,53 @@ impl Edge {
             source: std::io::Error::other(error),
         })?;
         let budget = MemoryBudget::new(config.memory_budget_bytes);
-        let texts = VisitTexts::new(&config.visitor, Arc::clone(&parts.entropy));
-        let visits = Arc::new(Visits::new(texts, budget.visit_bytes));
-        let visitors = Arc::new(Visitors::new(config.visitor.clone(), &folder, parts.entropy));
-        let memory = ReaderMemory {
-            folder,
-            clock: Arc::clone(&parts.clock),
-            visitors: Arc::clone(&visitors),
-            visits: Arc::clone(&visits),
-            retries: Arc::new(Retries::new(budget.own_ids)),
-        };
-        let restoring = tidemark_server::work::run(move || {
-            memory.restore();
-            memory
+        let memory = Arc::new(ReaderMemory::new(&config.visitor, budget, &parts.entropy));
+        let unfinished = tidemark_server::work::run({
+            let (folder, memory, now) = (folder.clone(), Arc::clone(&memory), parts.clock.now());
+            move || {
+                readers::old_files::read(&folder, &memory, now);
+                readers::log::replay(&folder, &memory, now)
+            }
         });
-        let memory = restoring.await;
+        let unfinished = unfinished.await;
         let (refused, sending) =
             RefusedEvents::start(parts.producer, config.plain_nodes(), Arc::clone(&parts.connect));
         let new_values = Arc::new(post::new_values::NewValues::new(config.address_rate));
-        let links = tidemark_server::net::link::LinkPool::new(Arc::clone(&parts.connect));
-        let (sites, following) =
-            known_sites::KnownSites::open(config.sites.clone(), &config.spool, config.plain_nodes(), links)
-                .await;
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(following));
+        let sites = known_sites::KnownSites::open(config.sites.clone(), &folder).await;
+        let peers = Peers::new(PeersParts {
+            memory: Arc::clone(&memory),
+            sites: sites.clone(),
+            connect: Arc::clone(&parts.connect),
+            metrics: parts.metrics.clone(),
+            run: parts.producer.as_u128() as u64,
+            contact: v1::EdgeContact {
+                address: address.to_string(),
+                has_tls: parts.tls.is_some(),
+                path: config.path.clone(),
+                settings: config.fingerprint(),
+            },
+            gather: (config.batch_age / 2).min(MAX_GATHER),
+        });
+        let check_in = CheckIn::open(Arc::clone(&peers), Arc::clone(&parts.clock), folder)
+            .await
+            .map_err(StartError::Random)?;
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(check_in.run(config.plain_nodes())));
         let intake_parts = IntakeParts {
             sites: sites.clone(),
             new_values: Arc::clone(&new_values),
             clock: Arc::clone(&parts.clock),
-            retries: Arc::clone(&memory.retries),
             evictions: EvictionLog::default(),
             connect: parts.connect,
             producer: parts.producer,
             metrics: parts.metrics.clone(),
-            visitors: Arc::clone(&visitors),
-            visits: Arc::clone(&visits),
+            memory: Arc::clone(&memory),
+            peers: Arc::clone(&peers),
         };
-        let (intake, delivery) = Intake::new(&config, intake_parts, shutdown.clone());
+        let (intake, delivery) = Intake::new(&config, intake_parts, unfinished, shutdown.clone());
         let connections = parts.metrics.connections.clone();
         let app = AppState {
             sites: sites.clone(),
-            proxies: TrustedProxies {
-                count: config.trusted_proxies,
-                header: config.client,
-                networks: config.proxy_networks,
-            },
+            proxies: TrustedProxies::new(config.trusted_proxies, config.client, config.proxy_networks),
             ignore_do_not_track: config.ignore_do_not_track,
             max_body_bytes: config.max_body_bytes,
             builder: EventBuilder {
@@ -223,9 +236,11 @@ impl Edge {
                 keep_params: config.keep_params,
                 places: Places { database: parts.geo, detail: config.places },
                 ignored_addresses: config.ignore_addresses,
-                visitors,
+                visitors: Visitors { mode: config.visitor, memory: Arc::clone(&memory) },
             },
-            visits,
+            memory,
+            peers: Arc::clone(&peers),
+            passing: Budget::new(PASSING_BYTES),
             intake,
             forwarder,
             address_rates: RateLimiter::new(
@@ -235,7 +250,6 @@ impl Edge {
             conversion_ids: post::ids::ConversionIds::default(),
             site_rates: RateLimiter::new(Rate::new(config.site_rate, SITE_BURST_SECONDS), usize::MAX),
             new_values,
-            retries: Arc::clone(&memory.retries),
             refused,
             reading: Budget::new(api::http::MAX_BODIES * config.max_body_bytes as u64),
             clock: parts.clock,
@@ -272,7 +286,7 @@ impl Edge {
                 ended
             };
             let (ended, ()) = tokio::join!(delivery, serving);
-            tidemark_server::work::run(move || memory.save()).await;
+            peers.close().await;
             sending.finish().await;
             ended
         });

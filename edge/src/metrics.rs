@@ -21,10 +21,12 @@ tidemark_server::metrics! {
         values_capped: Counter,
         /// Events acknowledged by nodes, with duplicates.
         events_delivered: Counter,
-        /// Of these, counted before: a block was resent, an order was repeated, or another edge had the post.
+        /// Of these, counted before: a block was resent, or an order or an own event was repeated.
         events_duplicate: Counter,
-        /// Ids of posts and of own events that this edge has learned from other edges, or from its earlier runs. It recognises their repeats.
+        /// Posts that other edges have passed to this one, because it owns their site.
         posts_of_other_edges: Counter,
+        /// Edges of its sites that this one knows and cannot reach. If they run, visits are split between them. Must return to 0.
+        absent_edges: Gauge,
         /// Visits of the last 40 minutes that did not fit into `--memory-budget`. Their next view begins a new visit. Must stay 0.
         visits_evicted: Counter,
         /// Ids of posts that did not fit into `--memory-budget` while a retry could come. Such a retry counts twice. Must stay 0.
@@ -45,7 +47,7 @@ tidemark_server::metrics! {
         copies_dropped: Counter,
         /// Open connections.
         connections: Gauge,
-        /// Requests whose proxy header is ignored because `--trusted-proxies` is 0. All clients of that proxy count as one visitor.
+        /// Requests whose proxy header is ignored because the edge does not trust that proxy. All clients of that proxy count as one visitor.
         requests_with_ignored_proxy: Counter,
         /// Requests of other products' trackers for old systems, with `--forward` only. `refused`: for good; `lost`: not stored, unreadable
         /// or too old.

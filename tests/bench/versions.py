@@ -152,7 +152,7 @@ def views(port: int, days: float = 1) -> int:
     return int(rows[0][-1]) if rows else 0
 
 
-def send(port: int, posts: list[bytes], connections: int) -> list[float]:
+def send(ports: list[int], posts: list[bytes], connections: int) -> list[float]:
     """Sends requests, each connection one at a time. Returns the seconds until each reply."""
     unsent, sent_at, waits = iter(posts), {}, []
 
@@ -162,7 +162,7 @@ def send(port: int, posts: list[bytes], connections: int) -> list[float]:
             connection.sendall(post)
 
     with selectors.DefaultSelector() as selector, contextlib.ExitStack() as stack:
-        opened = [stack.enter_context(socket.create_connection(("127.0.0.1", port))) for _ in range(connections)]
+        opened = [stack.enter_context(socket.create_connection(("127.0.0.1", ports[at % len(ports)]))) for at in range(connections)]
         for connection in opened:
             selector.register(connection, selectors.EVENT_READ, connection)
             send_next(connection)
@@ -177,21 +177,30 @@ def send(port: int, posts: list[bytes], connections: int) -> list[float]:
     return waits
 
 
-def measure_posts(program: pathlib.Path, posts: list[bytes], connections: int, expected_views: int) -> Run:
-    port = free_port()
+def measure_posts(program: pathlib.Path, posts: list[bytes], connections: int, expected_views: int, edge_count: int) -> Run:
+    ports = [free_port() for _ in range(edge_count)]
     flags = ["--sites", SITE, "--address-rate", UNLIMITED, "--site-rate", UNLIMITED, "--trusted-proxies", "1"]
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        SingleNode(program, f"{folder}/data") as node,
-        Process([program, "edge", "--to", node.grpc, "--listen", f"127.0.0.1:{port}", "--spool", f"{folder}/spool", *flags]) as edge,
-    ):
-        first = json.dumps({"site": SITE, "events": [{"url": "/"}]})
-        edge.until("the edge accepts events", lambda: fetch(port, "/v1/collect", first) is not None)
-        node.until("the first event is counted", lambda: views(node.port) == 1)
-        before = cpu_seconds(edge.pid), cpu_seconds(node.pid)
-        waits = send(port, posts, connections)
-        node.until(f"all {expected_views} views are counted", lambda: views(node.port) == expected_views + 1)
-        return Run(cpu_seconds(edge.pid) - before[0], cpu_seconds(node.pid) - before[1], sorted(waits)[len(waits) * 99 // 100])
+    first = json.dumps({"site": SITE, "events": [{"url": "/"}]})
+    with tempfile.TemporaryDirectory() as folder, SingleNode(program, f"{folder}/data") as node, contextlib.ExitStack() as stack:
+        edges = []
+        for port in ports:
+            command: list[str | pathlib.Path] = [program, "edge", "--to", node.grpc, "--listen", f"127.0.0.1:{port}"]
+            edges.append(stack.enter_context(Process([*command, "--spool", f"{folder}/{port}", *flags])))
+            edges[-1].until("the edge accepts events", functools.partial(accepts, port, first))
+        node.until("the first events are counted", lambda: views(node.port) == edge_count)
+
+        def used() -> tuple[float, float]:
+            return sum(cpu_seconds(edge.pid) for edge in edges), cpu_seconds(node.pid)
+
+        before = used()
+        waits = send(ports, posts, connections)
+        node.until(f"all {expected_views} views are counted", lambda: views(node.port) == expected_views + edge_count)
+        after = used()
+        return Run(after[0] - before[0], after[1] - before[1], sorted(waits)[len(waits) * 99 // 100])
+
+
+def accepts(port: int, post: str) -> bool:
+    return fetch(port, "/v1/collect", post) is not None
 
 
 def measure_import(program: pathlib.Path, log: str, days: float) -> Run:
@@ -233,9 +242,11 @@ def main() -> None:
     load.add_argument("--browsers", action="store_true", help=f"post one view at a time over {BROWSER_CONNECTIONS} connections")
     load.add_argument("--log-days", type=float, metavar="N", help="import an access log of N days instead of posts to an edge")
     load.add_argument("--per-post", type=int, default=500, metavar="N", help="events in each post (default: 500)")
+    parser.add_argument("--edges", type=int, default=1, metavar="N", help="edges that share the connections (default: 1)")
     parser.add_argument("--events", type=int, default=500_000, metavar="N", help="default: 500000")
     parser.add_argument("--rounds", type=int, default=5, metavar="N", help="runs of each program; the median counts (default: 5)")
     options = parser.parse_args()
+    at_edges = functools.partial(measure_posts, edge_count=options.edges)
     if options.log_days:
         log = access_log(options.events, options.log_days)
         sender, count, text = "import", log.count("\n"), f"lines ({options.log_days * 24:g} hours)"
@@ -243,14 +254,14 @@ def main() -> None:
     elif options.browsers:
         posts = tracker_posts(options.events)
         sender, count, text = "edge", len(posts), "posts with one view"
-        measure = functools.partial(measure_posts, posts=posts, connections=BROWSER_CONNECTIONS, expected_views=count)
+        measure = functools.partial(at_edges, posts=posts, connections=BROWSER_CONNECTIONS, expected_views=count)
     else:
         sent = events(options.events)
         groups = [sent[at : at + options.per_post] for at in range(0, len(sent), options.per_post)]
         posts = [http_post({"site": SITE, "events": group}, {}) for group in groups]
         expected = sum("kind" not in event for event in sent)
         sender, count, text = "edge", len(sent), f"events in {len(posts)} posts"
-        measure = functools.partial(measure_posts, posts=posts, connections=SERVER_CONNECTIONS, expected_views=expected)
+        measure = functools.partial(at_edges, posts=posts, connections=SERVER_CONNECTIONS, expected_views=expected)
 
     runs: dict[pathlib.Path, list[Run]] = {program: [] for program in options.programs}
     for _ in range(options.rounds):

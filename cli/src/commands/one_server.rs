@@ -36,9 +36,6 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 const EDGE_PATH: &str = "/r";
-/// A proxy on the same machine, or in a container beside this one, connects from one of these.
-const PRIVATE_NETWORKS: [&str; 6] =
-    ["127.0.0.0/8", "::1/128", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fc00::/7"];
 const MIN_EDGE_BYTES: u64 = 32 << 20;
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
@@ -50,8 +47,7 @@ tidemark_server::settings! {
 
         /// File with settings of the edge, as for `tidemark edge --config`
         ///
-        /// Its port, nodes, tokens and log are ignored. By default the edge has the folder `edge` in --data and a quarter of --memory-budget,
-        /// and trusts one proxy on this machine or a private network.
+        /// Its port, nodes, tokens and log are ignored. By default the edge has the folder `edge` in --data and a quarter of --memory-budget.
         edge_config: Option<PathBuf> => Flag::path("FILE").optional().example("/etc/tidemark/serve-edge.toml").under("Program"),
     }
 }
@@ -105,13 +101,7 @@ impl BuiltInEdge {
         if lacks("memory_budget") {
             config.memory_budget_bytes = usize::try_from((node.memory_budget_bytes / 4).max(MIN_EDGE_BYTES))?;
         }
-        if lacks("trusted_proxies") {
-            config.trusted_proxies = 1;
-            if lacks("proxy_networks") {
-                config.proxy_networks =
-                    PRIVATE_NETWORKS.into_iter().map(str::parse).collect::<Result<_, _>>()?;
-            }
-        }
+        EDGE_PATH.clone_into(&mut config.path);
         Ok(self)
     }
 

@@ -89,14 +89,14 @@ tidemark_server::settings! {
         /// Identification of visitors: daily, fixed or none
         ///
         /// A visitor is a hash of site, address and user agent with a secret salt; address and user agent are not stored. daily draws a new
-        /// salt each day (UTC) and deletes the old one, so that no visitor can be recognised for longer. fixed recognises returning
+        /// salt for each day of the site and deletes the old one, so that no visitor can be recognised for longer. fixed recognises returning
         /// visitors, and needs --visitor-key. none counts only visitors that events name.
         visitor: VisitorModeName = VisitorModeName::Daily => Flag::choice("HOW").under("Privacy"),
 
         /// Secret for hashing visitors, at least 16 characters [default: random, new each day]
         ///
-        /// Use the same secret on all edges, so that a visitor is the same at each of them. With daily, the salt of each day is derived
-        /// from it. Prefer the environment variable TIDEMARK_VISITOR_KEY: other users of the machine can see flags.
+        /// The edges of one cluster need none. With the same secret, those of several regions have the same visitors. With daily, the salt of
+        /// each day is derived from it. Prefer the environment variable TIDEMARK_VISITOR_KEY: other users of the machine can see flags.
         visitor_key: Option<String>
             => Flag::new("SECRET", values::secret_key).optional().secret().example("at least sixteen random characters").under("Privacy"),
 

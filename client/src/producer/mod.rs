@@ -12,7 +12,7 @@ mod start;
 pub(crate) mod ticket;
 pub(crate) mod totals;
 
-use crate::config::{ProducerConfig, ProducerParts};
+use crate::config::{ProducerConfig, ProducerParts, SpoolConfig};
 use crate::delivery::copies::{CopyCounters, CopyTotals};
 use crate::delivery::delivery_task::{Command, DeliveryHandle, DeliveryParts, DeliveryTask, ProducerSignals};
 use crate::delivery::delivery_tracker::{DeliveryNotice, ProducerLoad};
@@ -148,6 +148,14 @@ impl Producer {
         })
     }
 
+    /// Adds blocks that an earlier producer of a spool has sealed, for the next one to send. They count once, even if they were delivered.
+    ///
+    /// # Errors
+    /// If the spool cannot be used, or is in use.
+    pub async fn add_to_spool(config: &SpoolConfig, blocks: Vec<v1::Block>) -> Result<(), ClientError> {
+        Ok(Spool::add_missing(config, blocks).await?)
+    }
+
     /// Id of the producer. With a spool that was used before, it is the one in the folder.
     pub fn id(&self) -> ProducerId {
         self.id
@@ -181,6 +189,19 @@ impl Producer {
     /// # Errors
     /// If the events were not accepted. The error has the events.
     pub fn try_send(&mut self, events: Vec<v1::Event>, sealed_at: EventTime) -> Result<Ticket, SendError> {
+        self.try_send_noting(events, sealed_at, |_| {})
+    }
+
+    /// As [`try_send`](Self::try_send), and shows the accepted blocks to `note` before any of them leaves. A caller that writes them down with its
+    /// own state can finish the batch after a crash, with [`add_to_spool`](Self::add_to_spool).
+    ///
+    /// # Errors As [`try_send`](Self::try_send).
+    pub fn try_send_noting(
+        &mut self,
+        events: Vec<v1::Event>,
+        sealed_at: EventTime,
+        note: impl FnOnce(&[v1::Block]),
+    ) -> Result<Ticket, SendError> {
         self.update_totals();
         let load = *self.load.borrow();
         if !self.has_room(load, 1, 0) {
@@ -188,6 +209,7 @@ impl Producer {
         }
         let sealed = self.seal(events, sealed_at)?;
         if self.has_room(load, sealed.blocks.len(), sealed.bytes) {
+            note(&sealed.blocks);
             self.deliver(sealed)
         } else {
             Err(self.full(sealed.events, Duration::ZERO))

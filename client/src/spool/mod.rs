@@ -14,6 +14,7 @@ use crate::error::SpoolError;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use sequence_file::SequenceFile;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,6 +24,8 @@ use tidemark_model::data::blocks::block::{BlockId, ProducerId};
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
+use tidemark_server::work;
+use tokio::sync::mpsc;
 
 /// The journal stores blocks by bucket. The real buckets do not matter here, so blocks with neighbouring sequence numbers share
 /// one. That bounds the number of entries in which a block is searched.
@@ -120,6 +123,41 @@ impl Spool {
         let keeps_file = config.spool_after.is_zero() && limit >= FILES * MIN_FILE_BYTES;
         let spool = Self { dir, store: BlockStore::new(journal, keeps_file), producer, shards };
         Ok(OpenedSpool { spool, producer, next_seq, blocks, recovery })
+    }
+
+    /// Writes those of its producer's blocks that a closed spool lacks, whatever its limit.
+    pub(crate) async fn add_missing(
+        config: &SpoolConfig,
+        mut blocks: Vec<v1::Block>,
+    ) -> Result<(), SpoolError> {
+        let Some(SequenceFile { producer, shards, .. }) = SequenceFile::read(&config.dir)? else {
+            return Ok(());
+        };
+        let unlimited = SpoolConfig { limit_bytes: u64::MAX / 100, ..config.clone() };
+        let OpenedSpool { spool, blocks: present, .. } =
+            work::run(move || Self::open(&unlimited, producer, shards)).await?;
+        let present: BTreeSet<(u32, u64)> = present.iter().map(|(key, _)| (key.shard, key.seq)).collect();
+        blocks.retain(|block| {
+            block.producer == producer.to_wire() && !present.contains(&(block.shard, block.seq))
+        });
+        let (written, mut outcomes) = mpsc::unbounded_channel();
+        for block in blocks {
+            let written = written.clone();
+            spool.append(block, move |outcome| _ = written.send(outcome));
+        }
+        drop(written);
+        let mut failure = None;
+        while let Some(outcome) = outcomes.recv().await {
+            failure = failure.or(outcome.err());
+        }
+        work::run(move || spool.close()).await;
+        failure.map_or(Ok(()), |why| {
+            Err(SpoolError::Io {
+                act: "add blocks to",
+                path: config.dir.clone(),
+                source: std::io::Error::other(why),
+            })
+        })
     }
 
     /// Writes a block to disk. Calls `done` from another thread when the block is on disk or writing failed.

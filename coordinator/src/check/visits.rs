@@ -1,7 +1,7 @@
-//! Rule for visits that are split, mostly because their readers reach several edges.
+//! Rule for visits that are split, mostly because their readers reach edges that do not work together.
 //!
-//! The later part of such a visit starts with a link of the site itself. So does the visit of a reader who comes back to an open tab, and edges without a
-//! common key give one reader different hashes. So only the same visitor proves a split, and a large share of such starts suggests it.
+//! The later part of such a visit starts with a link of the site itself. So does the visit of a reader who comes back to an open tab, and edges of two
+//! regions give one reader different hashes. So only the same visitor proves a split, and a large share of such starts suggests it.
 
 use super::counting::browser_views;
 use super::event::CountedEvent;
@@ -51,7 +51,7 @@ pub(super) fn split_visits(events: &[CountedEvent]) -> Option<Finding> {
             "Visits {verb} split, so conversions lose their source and story: {suspected} of {} began with a link of the site itself.",
             counted(visits, "visit")
         ),
-        "With several edges, let the load balancer choose one by the reader's address, or add data-storage to the tracker. \
-         With one edge, see that every page has the tracker, and that the edge gets the reader's address and not that of a proxy.",
+        "With several edges, look into their logs: they must reach each other, and have the same settings. \
+         Also see that every page has the tracker, and that the edge gets the reader's address and not that of a proxy.",
     ))
 }

@@ -9,26 +9,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { PATIENCE_MS, start, until } from "../world.mjs";
-
-/** Process that first got each id that edges pass on: that of a post, or of an own event. */
-const firstReceivers = new Map();
+import { start, until } from "../world.mjs";
 
 class Edge {
-  /** Edge with the same key, which gets the orders of servers. */
-  twin = this;
-  #ownIds;
-  #knownIds;
-  #catchingUp;
-
   constructor(flags, environment) {
     Object.assign(this, { flags, environment });
   }
 
   async start() {
     this.process = await start(["edge", "--listen", "127.0.0.1:0", ...this.flags], "the edge is listening", this.environment);
-    this.#ownIds = 0;
-    this.#knownIds = 0;
     this.agent = new Agent({ keepAlive: true, timeout: 2_000 });
     await until("the edge is ready", async () => (await this.#get("/readyz")).ok);
     this.script ??= await (await this.#get("/tidemark.js")).text();
@@ -44,40 +33,12 @@ class Edge {
     return /^tidemark_edge_events_spooled 0$/m.test(await (await this.#get("/metrics")).text());
   }
 
-  /** Waits until the edge knows the ids of all others. That takes milliseconds, but the test's clock skips the seconds between two steps. */
-  catchUp() {
-    this.#catchingUp ??= this.#readUntilKnown().finally(() => (this.#catchingUp = undefined));
-    return this.#catchingUp;
-  }
-
-  async #readUntilKnown() {
-    const deadline = Date.now() + PATIENCE_MS;
-    while (this.#ownIds + this.#knownIds < firstReceivers.size) {
-      assert.ok(Date.now() < deadline, `an edge has learned ${this.#knownIds} of the ${firstReceivers.size - this.#ownIds} ids of the others`);
-      this.#knownIds = Number((await (await this.#get("/metrics")).text()).match(/^tidemark_edge_posts_of_other_edges_total (\d+)$/m)[1]);
-    }
-    assert.equal(this.#ownIds + this.#knownIds, firstReceivers.size, "edges pass on ids that the test does not wait for");
-  }
-
-  /** Returns the ids that edges pass on for a post. An edge with another key takes the sender of an own event for another reader. */
-  #sharedIds({ id, site, events }) {
-    const hasKey = this.flags.includes("--visitor-key");
-    const ownEvents = events.filter(({ kind }) => kind === "Spende").map((event) => `${site} ${hasKey} ${event.id}`);
-    return [...new Set(id ? [id, ...ownEvents] : ownEvents)];
-  }
-
   #get(path) {
     return fetch(`http://${this.process.address}${path}`);
   }
 
   /** Returns a reply like that of `fetch`, which takes much more CPU time. */
   async post(body, headers) {
-    const ids = this.#sharedIds(JSON.parse(body));
-    if (ids.some((id) => firstReceivers.has(id) && firstReceivers.get(id) !== this.process)) await this.catchUp();
-    for (const id of ids.filter((id) => !firstReceivers.has(id))) {
-      firstReceivers.set(id, this.process);
-      this.#ownIds++;
-    }
     const [reply] = await once(request(`http://${this.process.address}/v1/collect`, { method: "POST", headers, agent: this.agent }).end(body), "response");
     const answer = await text(reply);
     if (process.env.TIDEMARK_READERS_TRACE) console.log(this.process.address, body, answer);
@@ -91,7 +52,7 @@ export class Cluster {
   #environment = { LD_PRELOAD: join(this.#folder, "clock.so"), READERS_CLOCK: join(this.#folder, "clock") };
   #node;
   #nodeAddress;
-  /** `first` and `second` have one key for visitors, and `keyless` has none. */
+  /** Three work together. `apart` has a key for visitors of its own, as that of another region may. */
   edges = {};
 
   async start(sites, time) {
@@ -103,13 +64,9 @@ export class Cluster {
     this.#node = await start([...node, "--data", join(this.#folder, "node")], "coordinator is listening", this.#environment);
     this.#nodeAddress = this.#node.logged().match(/the node serves.*address=(\S+)/)[1];
     const origins = sites.flatMap((site) => [`${site}=http://${site}`, `${site}=http://checkout.${site}`]);
-    const flags = `--sites ${origins} --trusted-proxies 1 --address-rate 0 --sync interval --batch-age 1ms`.split(" ");
-    for (const name of ["first", "second", "keyless"]) {
-      const key = name === "keyless" ? [] : ["--visitor-key", "a made-up key that two edges share"];
-      await this.startEdge(name, [...flags, ...key]);
-    }
-    this.edges.first.twin = this.edges.second;
-    this.edges.second.twin = this.edges.first;
+    const flags = `--sites ${origins} --address-rate 0 --sync interval --batch-age 1ms`.split(" ");
+    for (const name of ["first", "second", "restarted"]) await this.startEdge(name, flags);
+    await this.startEdge("apart", [...flags, "--visitor-key", "a made-up key of one edge"]);
   }
 
   async startEdge(name, flags) {

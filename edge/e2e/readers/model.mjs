@@ -26,13 +26,16 @@ export function expectedSales({ steps }, site, hasStorage) {
   return sales;
 }
 
-/** Returns the other numbers of a walk. A reader is a new visitor on each day, but not in the middle of a stay. */
+/** Returns the other numbers of a walk. A reader is a new visitor on each day, unless a stay has lasted into it. */
 export function expectedTotals(steps) {
   const days = new Set();
+  const firstDays = new Map();
   let stay;
   let views = 0;
   for (const { at, seen } of steps.filter(({ seen, sale }) => seen || sale)) {
-    if (!stay || at - stay.at > 30 * MINUTE) stay = { day: Math.floor(at / DAY) };
+    const day = Math.floor(at / DAY);
+    if (!stay || at - stay.at > 30 * MINUTE) stay = { day: firstDays.get(day) ?? day };
+    firstDays.set(day, stay.day);
     stay.at = at;
     if (!seen || seen.isError) continue;
     views++;

@@ -117,7 +117,7 @@ export class Reader {
 
   postByText({ order }) {
     assert.ok(this.#text, `the tracker gave no text for the order ${order.id} at ${this.site}`);
-    return this.#postOrder(this.line.nextEdge().twin, order, { visit: this.#text });
+    return this.#postOrder(this.line.nextEdge(), order, { visit: this.#text });
   }
 
   #postOrder(edge, sale, buyer) {

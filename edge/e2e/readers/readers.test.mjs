@@ -21,22 +21,22 @@ const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-bac
 const walks = (first, count) => Array.from({ length: Number(count) }, (_, at) => new Walk(Number(first) + at));
 const SMALL = { Browser: SmallBrowser, walks: walks(TIDEMARK_READERS_FIRST, TIDEMARK_READERS_SEEDS) };
 const REAL = { Browser: ChromiumProfile, walks: SMALL.walks.slice(0, Number(TIDEMARK_READERS_CHROMIUM)) };
+const THREE = ["first", "second", "restarted"];
 const COUNTED = [
-  { site: "one-edge.example", edges: ["first"], ...SMALL },
-  { site: "restarts.example", edges: ["keyless"], ...SMALL },
-  { site: "storage-one-edge.example", edges: ["first"], hasStorage: true, ...SMALL },
-  { site: "storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...SMALL },
-  { site: "storage-restarts.example", edges: ["keyless"], hasStorage: true, ...SMALL },
-  { site: "chromium-restarts.example", edges: ["keyless"], ...REAL },
-  { site: "chromium-storage-two-edges.example", edges: ["first", "second"], hasStorage: true, ...REAL },
+  { site: "one-edge.example", edges: ["apart"], ...SMALL },
+  { site: "three-edges.example", edges: THREE, ...SMALL },
+  { site: "restarts.example", edges: ["restarted"], ...SMALL },
+  { site: "storage-one-edge.example", edges: ["apart"], hasStorage: true, ...SMALL },
+  { site: "storage-three-edges.example", edges: THREE, hasStorage: true, ...SMALL },
+  { site: "chromium-three-edges.example", edges: THREE, ...REAL },
+  { site: "chromium-storage-three-edges.example", edges: THREE, hasStorage: true, ...REAL },
 ];
 /** The warning goes by shares, so it gets the same crowd in every run. */
 const CROWD = { Browser: SmallBrowser, walks: walks(1, 20), end: START + DAY / 2 };
 const CHECKED = [
-  { site: "split.example", edges: ["first", "second"], warning: "problem", ...CROWD },
-  { site: "split-without-key.example", edges: ["first", "keyless"], warning: "notice", ...CROWD },
-  { site: "whole.example", edges: ["first"], ...CROWD },
-  { site: "whole-by-storage.example", edges: ["first", "second"], hasStorage: true, ...CROWD },
+  { site: "whole.example", edges: THREE, ...CROWD },
+  { site: "whole-by-storage.example", edges: THREE, hasStorage: true, ...CROWD },
+  { site: "split.example", edges: ["first", "apart"], warning: "notice", ...CROWD },
 ];
 
 const cluster = new Cluster();
@@ -45,7 +45,7 @@ const findings = {};
 
 /** Returns the actions of the month by their times. */
 function schedule() {
-  const actions = new Map(RESTARTS.map((time) => [time, [() => cluster.edges.keyless.restart()]]));
+  const actions = new Map(RESTARTS.map((time) => [time, [() => cluster.edges.restarted.restart()]]));
   actions.set(CROWD.end, CHECKED.map(({ site }) => async () => (findings[site] = (await cluster.ask("/v1/check", { site, since: "24h" })).findings)));
   for (const { walks, edges, end = Infinity, ...setup } of [...COUNTED, ...CHECKED]) {
     for (const walk of walks) {
@@ -63,8 +63,6 @@ before(async () => {
   for (const [time, actions] of schedule()) {
     cluster.setTime(time);
     await Promise.all(actions.map((act) => act()));
-    await cluster.edges.first.catchUp();
-    await cluster.edges.second.catchUp();
   }
   cluster.setTime(EVENINGS.at(-1) + DAY / 2);
 });

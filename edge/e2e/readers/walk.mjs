@@ -12,7 +12,7 @@ export const DAY = 24 * 60 * MINUTE;
 export const START = Date.parse("2026-03-01T23:50:00Z");
 /** Times after which readers come. Most are just before midnight, and the last one is over 30 days after the first two. */
 export const EVENINGS = [0, DAY / 4, 29 * DAY, 31 * DAY].map((offset) => START + offset);
-/** Restarts of the edge `keyless`, before and after midnight. No step has these times. */
+/** Restarts of the edge `restarted`, before and after midnight. No step has these times. */
 export const RESTARTS = EVENINGS.flatMap((evening) => [5, 9, 12].map((minutes) => evening + minutes * MINUTE - 1));
 
 const campaign = (source, name, referrer) => ({ referrer, query: `?utm_source=${source}&utm_campaign=${name}`, link: { source, campaign: name } });

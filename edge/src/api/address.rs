@@ -1,5 +1,7 @@
 //! Address of the client: that of the connection, or the one that a trusted proxy reports.
 
+use crate::api::cdn;
+use crate::event::place::Place;
 use axum::http::{HeaderMap, HeaderName};
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -15,15 +17,24 @@ const PROXY_HEADERS: [&str; 6] =
 /// Header with an address and a port, and no brackets around IPv6.
 const CLOUDFRONT: &str = "cloudfront-viewer-address";
 
+/// A proxy on the same machine, or in a container beside this one, connects from one of these.
+const PRIVATE_NETWORKS: &str =
+    "127.0.0.0/8 ::1/128 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 fc00::/7";
+const CLOUDFLARE: HeaderName = HeaderName::from_static("cf-connecting-ip");
+/// Most proxies in a row.
+const MAX_HOPS: u32 = 8;
+
 /// Proxies whose headers the edge believes.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct TrustedProxies {
-    /// Number of their entries at the end of `X-Forwarded-For`.
-    pub(crate) count: u32,
+    /// Number of their entries at the end of `X-Forwarded-For`. Without it, their addresses tell them from clients.
+    count: Option<u32>,
     /// Header with the client's address. It takes precedence.
-    pub(crate) header: Option<HeaderName>,
-    /// Networks from which they connect; empty for any.
-    pub(crate) networks: Vec<IpNet>,
+    header: Option<HeaderName>,
+    /// Networks from which they connect.
+    networks: Vec<IpNet>,
+    /// True if the settings describe the proxies, and any connection is taken for one.
+    trusts_any_connection: bool,
 }
 
 /// Sender of a request.
@@ -32,27 +43,74 @@ pub(crate) struct Client {
     pub(crate) address: IpAddr,
     /// True if the request came through a trusted proxy.
     pub(crate) is_proxied: bool,
+    /// True if it came from the networks of Cloudflare.
+    pub(crate) is_behind_cloudflare: bool,
 }
 
 impl TrustedProxies {
-    /// Returns the client that the outermost proxy reports. If the client has bypassed a proxy, the address of the connection counts.
+    pub(crate) fn new(count: Option<u32>, header: Option<HeaderName>, networks: Vec<IpNet>) -> Self {
+        let trusts_any_connection = networks.is_empty() && (count.is_some() || header.is_some());
+        let networks = if networks.is_empty() { cdn::networks(PRIVATE_NETWORKS) } else { networks };
+        Self { count, header, networks, trusts_any_connection }
+    }
+
+    /// Returns the client that the outermost trusted proxy reports. If the client has bypassed the proxies, the address of the connection counts.
     pub(crate) fn client(&self, connected: IpAddr, headers: &HeaderMap) -> Client {
         let connected = connected.to_canonical();
-        let is_proxied = (self.count > 0 || self.header.is_some())
-            && (self.networks.is_empty() || self.networks.iter().any(|network| network.contains(&connected)));
-        if !is_proxied {
-            return Client { address: connected, is_proxied };
+        let direct = Client { address: connected, is_proxied: false, is_behind_cloudflare: false };
+        if self.count == Some(0) && self.header.is_none() {
+            return direct;
         }
+        if !self.trusts_any_connection && !self.is_own(connected) {
+            return beyond_cdn(direct, headers, 0);
+        }
+        let proxied = Client { is_proxied: true, ..direct };
         let named = self.header.as_ref().map(HeaderName::as_str).and_then(|name| {
-            reported(headers, name, if name == FORWARDED_FOR { self.count.max(1) } else { 1 })
+            reported(headers, name, self.count.filter(|_| name == FORWARDED_FOR).unwrap_or(1).max(1))
         });
-        let address = named.or_else(|| reported(headers, FORWARDED_FOR, self.count));
-        Client { address: address.unwrap_or(connected), is_proxied }
+        if let Some(address) = named {
+            return Client { address, ..proxied };
+        }
+        let mut address = connected;
+        let mut hops = 0;
+        match self.count {
+            Some(count) => {
+                (address, hops) =
+                    reported(headers, FORWARDED_FOR, count).map_or((connected, 0), |address| (address, count))
+            }
+            // Each entry was written by the sender after it.
+            None => {
+                while hops < MAX_HOPS
+                    && self.is_own(address)
+                    && let Some(earlier) = reported(headers, FORWARDED_FOR, hops + 1)
+                {
+                    address = earlier;
+                    hops += 1;
+                }
+            }
+        }
+        beyond_cdn(Client { address, ..proxied }, headers, hops)
+    }
+
+    fn is_own(&self, address: IpAddr) -> bool {
+        self.networks.iter().any(|network| network.contains(&address))
+    }
+
+    /// Returns the place that a trusted CDN reports. A proxy passes on the headers of any CDN as a visitor sends them, so they count only if the
+    /// request came through that CDN, or if the settings say that there is one.
+    pub(crate) fn place(&self, client: Client, headers: &HeaderMap) -> Option<Place> {
+        if client.is_behind_cloudflare {
+            return Place::from_headers(headers, client.address, Some(&CLOUDFLARE));
+        }
+        let is_described = self.count.is_some() || self.header.is_some();
+        (client.is_proxied && is_described)
+            .then(|| Place::from_headers(headers, client.address, self.header.as_ref()))?
     }
 
     /// Returns the header of a proxy whose report is ignored, so that all its clients have one address.
     pub(crate) fn ignored_header(&self, client: Client, headers: &HeaderMap) -> Option<&'static str> {
-        let is_read = self.count > 0 || self.header.as_ref().is_some_and(|name| headers.contains_key(name));
+        let is_read =
+            self.count != Some(0) || self.header.as_ref().is_some_and(|name| headers.contains_key(name));
         if client.is_proxied && is_read {
             return None;
         }
@@ -60,6 +118,24 @@ impl TrustedProxies {
         headers.keys().find(|name| PROXY_HEADERS.contains(&name.as_str()))?;
         PROXY_HEADERS.into_iter().find(|name| headers.contains_key(*name))
     }
+}
+
+/// Returns the reader, if the client so far is a server of a CDN. `hops` entries of `X-Forwarded-For` lie between that server and the edge.
+fn beyond_cdn(mut client: Client, headers: &HeaderMap, mut hops: u32) -> Client {
+    if let Some(address) =
+        reported(headers, CLOUDFLARE.as_str(), 1).filter(|_| cdn::is_cloudflare(client.address))
+    {
+        return Client { address, is_proxied: true, is_behind_cloudflare: true };
+    }
+    // Fastly's own header has what the reader has sent, unless the service replaces it.
+    while hops < MAX_HOPS
+        && let Some(address) =
+            reported(headers, FORWARDED_FOR, hops + 1).filter(|_| cdn::is_fastly(client.address))
+    {
+        client = Client { address, is_proxied: true, ..client };
+        hops += 1;
+    }
+    client
 }
 
 /// Returns an address in a header by its position from the end, which starts at 1.
@@ -94,7 +170,7 @@ mod tests {
 
     fn of(values: &[&'static str], proxies: u32) -> String {
         let peer = "10.0.0.9".parse().unwrap();
-        let proxies = TrustedProxies { count: proxies, ..TrustedProxies::default() };
+        let proxies = TrustedProxies::new(Some(proxies), None, Vec::new());
         proxies.client(peer, &headers(values)).address.to_string()
     }
 
@@ -109,12 +185,48 @@ mod tests {
             let mut headers = headers(&["198.51.100.1"]);
             headers.insert(header(name).unwrap(), value.parse().unwrap());
             let networks = vec![network("10.0.0.0/8").unwrap()];
-            let proxies = TrustedProxies { count: 1, header: header(name).ok(), networks };
+            let proxies = TrustedProxies::new(Some(1), header(name).ok(), networks);
             assert_eq!(proxies.client("10.0.0.9".parse().unwrap(), &headers).address.to_string(), expected);
             let direct = proxies.client("192.0.2.1".parse().unwrap(), &headers);
             assert_eq!((direct.address.to_string().as_str(), direct.is_proxied), ("192.0.2.1", false));
             assert_eq!(proxies.ignored_header(direct, &headers), Some(FORWARDED_FOR));
         }
+    }
+
+    #[test]
+    fn by_default_a_header_counts_only_if_a_private_proxy_or_a_cdn_has_set_it() {
+        const READER: &str = "81.2.0.1";
+        const FORGED: &str = "6.6.6.6";
+        for (connected, forwarded_for, of_cloudflare, has_place) in [
+            (READER, "6.6.6.6", FORGED, false),
+            ("127.0.0.1", "6.6.6.6, 81.2.0.1", FORGED, false),
+            ("::ffff:10.0.0.2", "6.6.6.6, 81.2.0.1, 192.168.1.1", FORGED, false),
+            // Caddy replaces the entries of Cloudflare, and nginx keeps them.
+            ("127.0.0.1", "162.158.1.1", READER, true),
+            ("127.0.0.1", "6.6.6.6, 81.2.0.1, 2606:4700::1", READER, true),
+            ("172.70.1.1", "6.6.6.6, 81.2.0.1", READER, true),
+            ("127.0.0.1", "162.158.1.1, 81.2.0.1", FORGED, false),
+            // Fastly, with a shield.
+            ("127.0.0.1", "6.6.6.6, 81.2.0.1, 151.101.1.1, 199.232.1.1", FORGED, false),
+        ] {
+            let mut headers = headers(&[forwarded_for]);
+            headers.insert(CLOUDFLARE, of_cloudflare.parse().unwrap());
+            headers.insert("cf-ipcountry", "NZ".parse().unwrap());
+            headers.insert("x-vercel-ip-country", "FJ".parse().unwrap());
+            let proxies = TrustedProxies::new(None, None, Vec::new());
+            let client = proxies.client(connected.parse().unwrap(), &headers);
+            assert_eq!(client.address.to_string(), READER, "{connected}, {forwarded_for}");
+            assert_eq!(proxies.place(client, &headers).is_some(), has_place, "{forwarded_for}");
+        }
+    }
+
+    #[test]
+    fn a_listed_proxy_before_another_one_is_no_reader() {
+        let networks = ["127.0.0.1/32", "203.0.113.7/32"].map(|text| network(text).unwrap());
+        let proxies = TrustedProxies::new(None, None, networks.to_vec());
+        let client =
+            proxies.client("127.0.0.1".parse().unwrap(), &headers(&["6.6.6.6, 81.2.0.1, 203.0.113.7"]));
+        assert_eq!(client.address.to_string(), "81.2.0.1");
     }
 
     #[test]

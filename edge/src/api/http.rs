@@ -10,15 +10,15 @@ use crate::forwarding::Forwarder;
 use crate::intake::Intake;
 use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
+use crate::peers::Peers;
 use crate::post::ids::ConversionIds;
 use crate::post::new_values::NewValues;
 use crate::post::post_result::name_ignored;
 use crate::post::refused_events::RefusedEvents;
-use crate::post::retries::Retries;
 use crate::post::{self, Post};
+use crate::readers::ReaderMemory;
 use crate::sites::origin_of;
 use crate::trackers;
-use crate::visits::Visits;
 use axum::Extension;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{
@@ -67,14 +67,16 @@ pub(crate) struct AppState {
     pub(crate) ignore_do_not_track: bool,
     pub(crate) max_body_bytes: usize,
     pub(crate) builder: EventBuilder,
-    pub(crate) visits: Arc<Visits>,
+    pub(crate) memory: Arc<ReaderMemory>,
+    pub(crate) peers: Arc<Peers>,
+    /// Memory of the posts that wait for other edges.
+    pub(crate) passing: Budget,
     pub(crate) intake: Intake,
     pub(crate) forwarder: Option<Forwarder>,
     pub(crate) address_rates: RateLimiter<u128>,
     pub(crate) site_rates: RateLimiter<String>,
     pub(crate) conversion_ids: ConversionIds,
     pub(crate) new_values: Arc<NewValues>,
-    pub(crate) retries: Arc<Retries>,
     pub(crate) refused: RefusedEvents,
     pub(crate) reading: Budget,
     pub(crate) clock: Arc<dyn Clock>,

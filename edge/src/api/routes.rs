@@ -3,7 +3,8 @@
 //! Browsers cannot keep a secret, so only the metrics require a token. The sites that an edge accepts are in its settings.
 
 use crate::api::http::{self, AppState};
-use crate::api::{check, collect};
+use crate::api::{check, collect, passed};
+use crate::peers::message;
 use crate::trackers;
 use axum::Router;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tidemark_server::routes::Content::{self, Json};
 use tidemark_server::routes::Shape::{self, Any, Boolean, Either, Integer, List, Map, Null, Object, Text};
 use tidemark_server::routes::{Field, Route, Routes};
 
+const SEALED: Content = Content::Media("application/octet-stream");
 const TIME: Shape = Either(&[Text, Integer]);
 const URL: Field = Field::required("url", Text).about("Path or full address.").example("/hello");
 const KIND: Field = Field::optional("kind", Text).about("By default `view`.");
@@ -126,6 +128,14 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
                 .parameters(&[Field::SITE])
                 .reply(200, &[Json(FATE)]),
             check::get,
+        )
+        .route(
+            Route::post(message::PATH, Open, "Calls between the edges of a cluster")
+                .manual("edge.md#several-edges")
+                .body(&[SEALED])
+                .reply(200, &[SEALED])
+                .errors(&[403]),
+            passed::answer,
         )
         .merge(trackers::routes())
         .route(

@@ -21,7 +21,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
 use tidemark_model::data::events::event::{OTHER_REQUEST, TimeRules, check_kind, check_value};
 use tidemark_model::data::events::refund::stored_value;
 use tidemark_model::data::events::sender_clock::time_by_receiver;
@@ -105,7 +104,7 @@ pub(crate) struct EventBuilder {
     pub(crate) keep_params: KeepParams,
     pub(crate) places: Places,
     pub(crate) ignored_addresses: Vec<IpNet>,
-    pub(crate) visitors: Arc<Visitors>,
+    pub(crate) visitors: Visitors,
 }
 
 /// An event, with the reason if nodes will certainly reject it. Such events are sent as well, so that receipts include them.
@@ -287,7 +286,6 @@ pub(crate) mod tests {
     use std::sync::LazyLock;
     use tidemark_model::data::blocks::sharding::ShardCount;
     use tidemark_model::data::blocks::split::{SplitRules, split};
-    use visitor::VisitorMode;
 
     const CHROME: &str = "Mozilla/5.0 (Linux; Android 10; K) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/122.0.0.0 Mobile Safari/537.36";
     const NOW: EventTime = EventTime::from_unix_ms(1_700_000_000_000);
@@ -296,8 +294,6 @@ pub(crate) mod tests {
 
     pub(crate) fn builder() -> EventBuilder {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/countries.mmdb");
-        let mode = VisitorMode::Fixed { key: "sixteen characters".to_owned() };
-        let visitors = Arc::new(Visitors::new(mode, Path::new("absent"), Arc::new(|_| Ok(()))));
         EventBuilder {
             sites: KnownSites::default(),
             agents: Mutex::default(),
@@ -308,7 +304,7 @@ pub(crate) mod tests {
                 detail: place::PlaceDetail::Country,
             },
             ignored_addresses: Vec::new(),
-            visitors,
+            visitors: Visitors::fixed(),
         }
     }
 

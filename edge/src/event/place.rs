@@ -4,6 +4,7 @@ use super::geo::PlaceDatabase;
 use crate::api::address;
 use crate::post::PostedEvent;
 use axum::http::{HeaderMap, HeaderName};
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -58,7 +59,7 @@ impl FromStr for PlaceDetail {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct Place {
     /// ISO 3166-1, like `US`.
     pub(super) country: String,

@@ -3,12 +3,13 @@
 //! Only the first request of a batch and large ones wake the task. It collects the others when the batch is due.
 
 use super::held_sales::HeldSales;
-use super::other_edges::OtherEdges;
 use super::own_defaults::OwnDefaults;
 use super::repeats::OwnEvents;
 use super::spool_shares::SpoolShares;
 use super::{IncomingEvents, IntakeParts, IntakeRules, TakeError, waiter};
 use crate::config::EdgeConfig;
+use crate::readers::log::{OpenBatch, ReaderLog};
+use crate::readers::{Changes, ReaderMemory};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// Limit for undelivered blocks on disk, even if the disk has space. The blocks of an edge are small, and each has an entry in memory: a
 /// million entries take a few hundred megabytes.
 const MAX_SPOOLED_BLOCKS: u64 = 1_000_000;
-/// Interval between updates of metrics and checks for a new day.
+/// Interval between updates of metrics and rounds of forgetting.
 const TICK: Duration = Duration::from_secs(1);
 /// Time limit for the last acknowledgements at the end. Unacknowledged events stay on disk.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -47,10 +48,10 @@ pub(super) struct EventBatcher {
     retry_at: Option<Instant>,
     /// Tasks that wait until a batch is stored. Their number is limited by the blocks in memory.
     notifying: JoinSet<()>,
-    others: Arc<OtherEdges>,
+    log: ReaderLog,
     rules: watch::Sender<Arc<IntakeRules>>,
     own_defaults: OwnDefaults,
-    /// Events of posts that another edge had stored, and own events that their readers repeated.
+    /// Own events that their readers repeated.
     repeated_events: u64,
     /// Oldest accepted time of an event, as a node reported it last, and the rules that follow from it.
     accepted_since: Option<EventTime>,
@@ -76,7 +77,7 @@ impl EventBatcher {
         producer: Producer,
         work: IntakeParts,
         age: Duration,
-        others: Arc<OtherEdges>,
+        log: ReaderLog,
         rules: watch::Sender<Arc<IntakeRules>>,
         own_defaults: OwnDefaults,
     ) -> Self {
@@ -90,7 +91,7 @@ impl EventBatcher {
             retry_at: None,
             shares: SpoolShares::default(),
             notifying: JoinSet::new(),
-            others,
+            log,
             repeated_events: 0,
             rules,
             own_defaults,
@@ -160,15 +161,9 @@ impl EventBatcher {
 
     /// Sends the next batch. Returns false if the producer has no space, so that the batch waits.
     fn send(&mut self, held: &mut HeldSales) -> bool {
-        self.confirm_posts_of_other_edges();
-        if self.requests.is_empty() {
-            self.retry_at = None;
-            return true;
-        }
         let size = self.next_batch();
         let now = self.work.clock.now();
         let own_events = self.join_copies(size.requests, held, now);
-        let hashes = self.hashes_for_other_edges(size.requests, &own_events);
         let mut counts = Vec::with_capacity(size.requests);
         let mut events = Vec::with_capacity(size.events);
         for request in self.requests.range_mut(..size.requests) {
@@ -178,9 +173,19 @@ impl EventBatcher {
             counts.push(request.events.len());
             events.append(&mut request.events);
         }
+        let mut logged = None;
+        let record = |blocks: &[v1::Block]| {
+            own_events.remember(&self.work.memory, now);
+            logged = Some(record(&mut self.log, &self.work, self.requests.range(..size.requests), blocks));
+        };
         // A batch may have only sales that wait.
-        let sent = (!events.is_empty()).then(|| self.producer.try_send(events, now));
-        match sent.transpose() {
+        let sent = if events.is_empty() {
+            record(&[]);
+            Ok(None)
+        } else {
+            self.producer.try_send_noting(events, now, record).map(Some)
+        };
+        match sent {
             Ok(ticket) => {
                 let mut waiters = Vec::with_capacity(size.requests);
                 let mut sales = Vec::new();
@@ -190,7 +195,6 @@ impl EventBatcher {
                     sales.extend(request.held);
                 }
                 let written = held.add(sales);
-                let others = Arc::clone(&self.others);
                 let stored = async move {
                     if let Some(mut ticket) = ticket {
                         ticket.safe().await.map_err(|why| TakeError::Lost(why.to_string()))?;
@@ -198,10 +202,7 @@ impl EventBatcher {
                     if let Some(written) = written {
                         written.await.map_err(|_| TakeError::Lost("the disk refuses them".to_owned()))?;
                     }
-                    for hashes in &own_events {
-                        others.remember(hashes);
-                    }
-                    others.publish(hashes);
+                    drop(logged);
                     Ok::<(), TakeError>(())
                 };
                 self.notifying.spawn(waiter::answer(waiters, stored, self.rules.subscribe()));
@@ -220,44 +221,14 @@ impl EventBatcher {
         }
     }
 
-    /// Runs just before a batch is sent, so that the id of a post has had the age of the batch to arrive.
-    fn confirm_posts_of_other_edges(&mut self) {
-        if !self.others.have_posts() {
-            return;
-        }
-        for request in std::mem::take(&mut self.requests) {
-            if request.post().is_some_and(|(site, id)| self.others.have_stored(site, id)) {
-                self.repeated_events +=
-                    (request.events.len() + request.repeats.len() + request.held.len()) as u64;
-                request.waiter.finish(Ok(()));
-            } else {
-                self.requests.push_back(request);
-            }
-        }
-    }
-
-    /// Completes the orders of the next batch by their waiting copies, and sets repeated own events aside. Returns the hashes of the new ones.
-    fn join_copies(&mut self, requests: usize, held: &mut HeldSales, now: EventTime) -> Vec<v1::SiteHashes> {
+    /// Completes the orders of the next batch by their waiting copies, and sets repeated own events aside. Returns the new ones.
+    fn join_copies(&mut self, requests: usize, held: &mut HeldSales, now: EventTime) -> OwnEvents {
         let mut own_events = OwnEvents::default();
         for IncomingEvents { events, repeats, .. } in self.requests.range_mut(..requests) {
             held.find_copies(events, now);
-            own_events.set_aside(events, repeats, |site, hash| self.others.have_stored(site, hash));
+            own_events.set_aside(events, repeats, &self.work.memory);
         }
-        own_events.hashes.into_sites().collect()
-    }
-
-    fn hashes_for_other_edges(&self, requests: usize, own_events: &[v1::SiteHashes]) -> Vec<v1::SiteHashes> {
-        let mut hashes = self.work.visitors.take_unpublished();
-        for (site, id) in self.requests.range(..requests).filter_map(IncomingEvents::post) {
-            hashes.add_post(site, id);
-        }
-        // Nothing of a site that is bound to another region may reach these nodes.
-        let rules = self.rules.borrow();
-        hashes
-            .into_sites()
-            .chain(own_events.iter().cloned())
-            .filter(|hashes| !rules.foreign.is_bound(&hashes.site))
-            .collect()
+        own_events
     }
 
     /// Drops the events of requests that are late or have ended. Their clients retry.
@@ -271,11 +242,14 @@ impl EventBatcher {
 
     async fn tick(&mut self, held_sales: usize) {
         let now = self.work.clock.now();
-        self.work.visitors.rotate(now);
-        // A reader whose hash changes at midnight begins a new visit.
-        let visits = [self.work.visits.forget_ended(now), self.work.visitors.take_evictions()];
-        let ids = [self.work.retries.forget_old(now), self.others.forget_old(now)];
-        self.others.report_evictions(self.work.evictions.record(&visits, &ids, &self.work.metrics));
+        let ReaderMemory { visits, retries, notes, .. } = &*self.work.memory;
+        let ids = [retries.forget_old(now), notes.forget_old(now)];
+        self.work.peers.report_evictions(self.work.evictions.record(
+            &[visits.forget_ended(now)],
+            &ids,
+            &self.work.metrics,
+        ));
+        self.log.maintain();
         if let Err(error) = self.producer.settle_ready().await {
             tracing::error!(%error, "some events of this edge do not count");
         }
@@ -311,6 +285,7 @@ impl EventBatcher {
             None if was_full => tracing::info!("the edge accepts events again"),
             _ => {}
         }
+        self.work.peers.set_has_room(full.is_none());
         self.work.metrics.spool_full.set(full.is_some() || self.shares.refused_site().is_some());
         let accepted_since = self.producer.accepted_since();
         if accepted_since != self.accepted_since {
@@ -346,10 +321,37 @@ impl EventBatcher {
         held.close().await;
         // All blocks are on disk or acknowledged now, so these tasks end at once.
         while self.notifying.join_next().await.is_some() {}
+        self.log.close().await;
         tracing::info!(
             delivered = totals.accepted,
             left_in_spool = totals.spooled,
             "the edge has stopped accepting events"
         );
     }
+}
+
+/// Writes what a batch has changed to the log, and passes it on to the next edges of its sites.
+fn record<'a>(
+    log: &mut ReaderLog,
+    work: &IntakeParts,
+    requests: impl Iterator<Item = &'a IncomingEvents>,
+    blocks: &[v1::Block],
+) -> OpenBatch {
+    let mut notes = Vec::new();
+    for (site, note) in work.memory.notes.take_unlogged() {
+        let mut changes = Changes::new(&site);
+        changes.add_note(&note);
+        notes.push((site, changes));
+    }
+    let mut by_site: Vec<(&str, &[u8])> =
+        notes.iter().map(|(site, changes)| (&**site, changes.as_bytes())).collect();
+    let mut held = Vec::new();
+    for request in requests {
+        by_site.push((str::from_utf8(&request.site).unwrap_or_default(), request.changes.as_bytes()));
+        held.extend(request.held.iter().map(|sale| sale.event.clone()));
+    }
+    let all = by_site.iter().map(|&(_, changes)| changes).collect::<Vec<_>>().concat();
+    let batch = log.write(all, blocks, held);
+    work.peers.share(&by_site);
+    batch
 }

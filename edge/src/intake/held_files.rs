@@ -2,7 +2,7 @@
 //!
 //! Invariant: a file is deleted only after the producer has stored all its sales. If a crash comes in between, their ids make them count once.
 
-use crate::event::visitor::write_private;
+use crate::private_file;
 use prost::Message as _;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -56,8 +56,13 @@ fn write(path: &Path, events: Vec<v1::Event>) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     fs::create_dir_all(folder)?;
     let bytes = v1::EventBatch { events, ..v1::EventBatch::default() }.encode_to_vec();
-    write_private(path, &[bytes.as_slice()])?;
-    fs::File::open(folder)?.sync_all()
+    private_file::write(path, [bytes])
+}
+
+/// Adds a file for the next start. Blocks the thread.
+pub(super) fn add(folder: &Path, events: Vec<v1::Event>) -> io::Result<()> {
+    let number = read_all(folder).last().map_or(0, |(number, _)| number.wrapping_add(1));
+    write(&folder.join(number.to_string()), events)
 }
 
 /// Returns the files of an earlier run by ascending number. An unreadable one has no sales. Blocks the thread.

@@ -6,10 +6,10 @@
 //! A sale counts with the credit that it has when its time is over, when memory is short, and when the edge stops.
 
 use super::held_files::{self, HeldFile, StoredSignal};
-use super::other_edges::OtherEdges;
 use super::{IntakeParts, memory_bytes};
 use crate::config::EdgeConfig;
 use crate::event::RequestContext;
+use crate::readers::ReaderMemory;
 use crate::visits::Visits;
 use crate::visits::doubt::{Awaited, Doubt, awaits_amount, names_visit};
 use parking_lot::Mutex;
@@ -103,15 +103,14 @@ impl HeldSale {
 /// Takes the sales that wait out of their posts.
 pub(crate) struct HoldAdmission {
     memory: Budget,
-    visits: Arc<Visits>,
-    others: Arc<OtherEdges>,
+    readers: Arc<ReaderMemory>,
     /// Sites whose orders without a visit have been logged. All of them are in the settings.
     hinted_sites: Mutex<BTreeSet<String>>,
 }
 
 impl HoldAdmission {
-    pub(super) fn new(visits: Arc<Visits>, others: Arc<OtherEdges>) -> Self {
-        Self { memory: Budget::new(MAX_BYTES), visits, others, hinted_sites: Mutex::default() }
+    pub(super) fn new(readers: Arc<ReaderMemory>) -> Self {
+        Self { memory: Budget::new(MAX_BYTES), readers, hinted_sites: Mutex::default() }
     }
 
     pub(crate) fn hold(
@@ -122,7 +121,7 @@ impl HoldAdmission {
     ) -> Vec<HeldSale> {
         let site = context.site;
         // A site without readers has no browser that could send a copy.
-        let has_readers = self.visits.has_readers(site) || self.others.have_posts_for(site);
+        let has_readers = self.readers.visits.has_readers(site);
         doubts.retain(|doubt| has_readers || doubt.awaited == Awaited::Page);
         if doubts.iter().any(|doubt| doubt.awaited == Awaited::BrowserCopy)
             && self.hinted_sites.lock().insert(site.to_owned())
@@ -165,7 +164,7 @@ pub(super) struct HeldSales {
 }
 
 impl HeldSales {
-    /// Starts with the sales that a crash has left. Their visits are lost, so they do not wait.
+    /// Starts with the sales that a crash has left. They wait no longer.
     pub(super) async fn open(folder: PathBuf) -> Self {
         let mut held = Self {
             folder: folder.clone(),
@@ -239,7 +238,9 @@ impl HeldSales {
         self.checked_at = now;
         if self.ready.is_empty() {
             let schema = producer.schema();
-            for (sale, signal) in self.waiting.extract_if(.., |(sale, _)| sale.check(&parts.visits, now)) {
+            for (sale, signal) in
+                self.waiting.extract_if(.., |(sale, _)| sale.check(&parts.memory.visits, now))
+            {
                 self.ready.push((sale.into_event(parts, schema.as_deref()), signal));
             }
         }
@@ -251,7 +252,7 @@ impl HeldSales {
         let now = parts.clock.now();
         let schema = producer.schema();
         for (mut sale, signal) in self.waiting.drain(..) {
-            sale.check(&parts.visits, now);
+            sale.check(&parts.memory.visits, now);
             self.ready.push((sale.into_event(parts, schema.as_deref()), signal));
         }
         self.send(producer, now);

@@ -7,32 +7,31 @@
 mod batcher;
 mod held_files;
 mod held_sales;
-mod other_edges;
 mod own_defaults;
 mod repeats;
 mod rules;
 mod spool_shares;
 mod waiter;
 
-pub(crate) use other_edges::Hashes;
 pub(crate) use rules::IntakeRules;
 
 use crate::config::EdgeConfig;
-use crate::event::visitor::Visitors;
 use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
+use crate::peers::Peers;
 use crate::post::new_values::NewValues;
-use crate::post::retries::{OutcomeSender, Retries};
-use crate::visits::Visits;
+use crate::post::retries::OutcomeSender;
+use crate::readers::log::{ReaderLog, Unfinished};
+use crate::readers::{Changes, ReaderMemory};
 use crate::visits::budget::EvictionLog;
 use batcher::EventBatcher;
 use bytes::Bytes;
 use held_sales::{HeldSale, HeldSales, HoldAdmission};
-use other_edges::OtherEdges;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, SpoolConfig};
+use tidemark_client::{ClientError, Producer, ProducerConfig, ProducerParts, SpoolConfig, SpoolError};
 use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::Clock;
@@ -41,10 +40,11 @@ use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;
 use tidemark_server::work::budget::{Budget, Owner};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use waiter::Waiter;
 
+const HELD_FOLDER: &str = "held";
 /// Limit for accepted events that are not stored yet. Beyond it senders have to retry.
 const IN_FLIGHT_BYTES: usize = 64 << 20;
 /// Memory of an event besides its texts.
@@ -57,8 +57,6 @@ const MAX_BATCH_AGE: Duration = Duration::from_secs(4);
 const MAX_SPOOL_GRACE: Duration = Duration::from_millis(20);
 /// Time limit for storing the events of a request.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which a stopping edge waits to publish its last posts.
-const LAST_EXCHANGE: Duration = Duration::from_secs(1);
 /// Pause between attempts to reach a first node, which a new spool needs.
 const RECONNECT_AFTER: Duration = Duration::from_millis(500);
 
@@ -89,16 +87,9 @@ struct IncomingEvents {
     /// Own events that an earlier request or a stored batch has as well.
     repeats: Vec<v1::Event>,
     held: Vec<HeldSale>,
+    changes: Changes,
     bytes: usize,
     waiter: Waiter,
-}
-
-impl IncomingEvents {
-    /// Returns the site and the id of the post, if it has one.
-    fn post(&self) -> Option<(&str, u64)> {
-        let id = self.waiter.counted.post_id()?;
-        Some((str::from_utf8(&self.site).ok()?, id))
-    }
 }
 
 /// Outcome of queued events. It arrives within [`STORE_TIMEOUT`].
@@ -128,9 +119,8 @@ pub(crate) struct IntakeParts {
     pub(crate) connect: Arc<dyn Connect>,
     pub(crate) producer: ProducerId,
     pub(crate) metrics: EdgeMetrics,
-    pub(crate) visitors: Arc<Visitors>,
-    pub(crate) visits: Arc<Visits>,
-    pub(crate) retries: Arc<Retries>,
+    pub(crate) memory: Arc<ReaderMemory>,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) evictions: EvictionLog,
     pub(crate) new_values: Arc<NewValues>,
 }
@@ -141,15 +131,15 @@ impl Intake {
     pub(crate) fn new(
         config: &EdgeConfig,
         work: IntakeParts,
+        unfinished: Unfinished,
         shutdown: CancellationToken,
     ) -> (Self, impl Future<Output = Result<(), ClientError>> + Send + use<>) {
         let (arrivals, receiver) = mpsc::unbounded_channel();
         let may_be_full = Arc::new(Notify::new());
         let rules = watch::Sender::default();
         let room = Budget::new(IN_FLIGHT_BYTES as u64);
-        let others = Arc::new(OtherEdges::new(config, &work));
         let intake = Self {
-            admission: HoldAdmission::new(Arc::clone(&work.visits), Arc::clone(&others)),
+            admission: HoldAdmission::new(Arc::clone(&work.memory)),
             arrivals,
             arrived_bytes: AtomicUsize::new(0),
             may_be_full: Arc::clone(&may_be_full),
@@ -160,8 +150,9 @@ impl Intake {
 
         let age = config.batch_age.min(MAX_BATCH_AGE);
         let own_defaults = own_defaults::OwnDefaults::load(&config.spool);
-        let held_folder = config.spool.join("held");
+        let folder = config.spool.clone();
         let task = async move {
+            finish_batches(&producer_config, &folder, unfinished).await?;
             let Some(producer) = begin(&producer_config, &work, &shutdown).await? else { return Ok(()) };
             // A short age asks for early replies.
             let producer = producer.with_spool_grace(MAX_SPOOL_GRACE.min(2 * age));
@@ -174,13 +165,12 @@ impl Intake {
             for damage in &spooled.damaged {
                 tracing::error!(?damage, "spool is damaged: some events are lost");
             }
-            let batcher = EventBatcher::new(producer, work, age, Arc::clone(&others), rules, own_defaults);
-            let closed = CancellationToken::new();
-            let open = closed.clone().drop_guard();
-            let exchange = tokio::spawn(async move { others.exchange(&closed).await });
-            batcher.run(receiver, &may_be_full, HeldSales::open(held_folder).await).await;
-            drop(open);
-            _ = timeout(LAST_EXCHANGE, exchange).await;
+            shutdown.run_until_cancelled(work.peers.until_introduced()).await;
+            let held = HeldSales::open(folder.join(HELD_FOLDER)).await;
+            let log = ReaderLog::open(folder, Arc::clone(&work.memory));
+            EventBatcher::new(producer, work, age, log, rules, own_defaults)
+                .run(receiver, &may_be_full, held)
+                .await;
             Ok(())
         };
         (intake, task)
@@ -203,6 +193,7 @@ impl Intake {
         &self,
         events: Vec<v1::Event>,
         held: Vec<HeldSale>,
+        changes: Changes,
         rules: &IntakeRules,
         arrived: Instant,
         counted: OutcomeSender,
@@ -219,7 +210,7 @@ impl Intake {
         permit.grow(permit.limit().min(bytes as u64)).map_err(|_| TakeError::Busy)?;
         let waiter = Waiter { arrived, counted, permit, reply: Some(reply) };
         self.arrivals
-            .send(IncomingEvents { site, events, repeats: Vec::new(), held, bytes, waiter })
+            .send(IncomingEvents { site, events, repeats: Vec::new(), held, changes, bytes, waiter })
             .map_err(|_| TakeError::Busy)?;
         if self.arrived_bytes.fetch_add(bytes, Ordering::Relaxed) % WAKE_EVERY_BYTES + bytes
             >= WAKE_EVERY_BYTES
@@ -257,6 +248,31 @@ fn producer_config(config: &EdgeConfig) -> ProducerConfig {
         spool: Some(spool),
         ..ProducerConfig::new(first)
     }
+}
+
+/// Puts the batches that a crash has interrupted where the new run finds them. Their posts are remembered, so they must count.
+async fn finish_batches(
+    config: &ProducerConfig,
+    folder: &Path,
+    unfinished: Unfinished,
+) -> Result<(), ClientError> {
+    let Unfinished { blocks, held } = unfinished;
+    if let Some(spool) = config.spool.as_ref().filter(|_| !blocks.is_empty()) {
+        match Producer::add_to_spool(spool, blocks).await {
+            // A full disk must not keep the edge from emptying it.
+            Err(error @ ClientError::Spool(SpoolError::Io { .. })) => {
+                tracing::error!(%error, "the last posts before a crash may be lost")
+            }
+            other => other?,
+        }
+    }
+    let folder = folder.join(HELD_FOLDER);
+    if !held.is_empty()
+        && let Err(error) = tidemark_server::work::run(move || held_files::add(&folder, held)).await
+    {
+        tracing::error!(%error, "the last sales before a crash may be lost");
+    }
+    Ok(())
 }
 
 /// Creates the producer as soon as a node answers, or if the spool knows the cluster from before. Returns `None` at `shutdown`.

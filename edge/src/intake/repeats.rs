@@ -1,21 +1,20 @@
 //! Own events that a reader repeats with the same id, such as a second answer to one poll.
 //!
-//! They are too many and too cheap for a vote of the nodes. So an edge remembers their hashes beside those of other edges' posts, and passes
-//! them on in the same way. A hash that is forgotten lets a repeat count; it never loses an event.
+//! They are too many and too cheap for a vote of the nodes. So the site's edge has a [note](crate::readers::notes) of each for its day. A note
+//! that is forgotten lets a repeat count; it never loses an event.
 
-use super::other_edges::Hashes;
-use std::collections::HashSet;
+use crate::readers::ReaderMemory;
+use crate::readers::notes::Note;
+use std::collections::BTreeMap;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
-
-const DAY_MS: i64 = 86_400_000;
 
 /// Own events with an id in one batch.
 #[derive(Default)]
 pub(super) struct OwnEvents {
-    in_batch: HashSet<u64>,
-    /// For the edges to remember once the batch is stored.
-    pub(super) hashes: Hashes,
+    /// Site by hash.
+    in_batch: BTreeMap<u64, String>,
 }
 
 impl OwnEvents {
@@ -24,28 +23,32 @@ impl OwnEvents {
         &mut self,
         events: &mut Vec<v1::Event>,
         repeats: &mut Vec<v1::Event>,
-        is_stored: impl Fn(&str, u64) -> bool,
+        memory: &ReaderMemory,
     ) {
         events.append(repeats);
-        repeats.extend(events.extract_if(.., |event| self.is_repeat(event, &is_stored)));
+        repeats.extend(events.extract_if(.., |event| self.is_repeat(event, memory)));
     }
 
     /// Returns true if this batch or a stored one has the event from the same reader.
-    fn is_repeat(&mut self, event: &v1::Event, is_stored: impl Fn(&str, u64) -> bool) -> bool {
+    fn is_repeat(&mut self, event: &v1::Event, memory: &ReaderMemory) -> bool {
         if event.order != Some(false) || event.id.is_empty() {
             return false;
         }
         // A reader without a name is another one each day, so the same holds for all.
-        let mut hash = event.visitor_hash ^ (event.time_ms / DAY_MS) as u64;
+        let site = String::from_utf8_lossy(&event.site);
+        let date = memory.salts.timezone(&site).date(EventTime::from_unix_ms(event.time_ms));
+        let mut hash = event.visitor_hash ^ date as u64;
         for text in [&event.site, &event.kind, &event.id, &event.visitor] {
             hash = xxh3_64_with_seed(text, hash);
         }
-        let site = String::from_utf8_lossy(&event.site);
-        if is_stored(&site, hash) || !self.in_batch.insert(hash) {
-            return true;
+        memory.notes.get(&site, hash).is_some() || self.in_batch.insert(hash, site.into_owned()).is_some()
+    }
+
+    /// Notes the events of a batch that is certain to count.
+    pub(super) fn remember(self, memory: &ReaderMemory, time: EventTime) {
+        for (key, site) in self.in_batch {
+            memory.notes.add(&site, Note { key, value: 0, time });
         }
-        self.hashes.add_post(&site, hash);
-        false
     }
 }
 
@@ -58,12 +61,13 @@ mod tests {
         let answer = v1::Event { id: "poll".into(), order: Some(false), ..v1::Event::default() };
         let [mut first, mut second] = [(); 2].map(|()| vec![answer.clone()]);
         let mut repeats = Vec::new();
+        let memory = crate::event::visitor::Visitors::fixed().memory;
         let mut batch = OwnEvents::default();
-        batch.set_aside(&mut first, &mut Vec::new(), |_, _| false);
-        batch.set_aside(&mut second, &mut repeats, |_, _| false);
+        batch.set_aside(&mut first, &mut Vec::new(), &memory);
+        batch.set_aside(&mut second, &mut repeats, &memory);
         assert_eq!([first.len(), second.len(), repeats.len()], [1, 0, 1]);
 
-        OwnEvents::default().set_aside(&mut second, &mut repeats, |_, _| false);
+        OwnEvents::default().set_aside(&mut second, &mut repeats, &memory);
         assert_eq!([second.len(), repeats.len()], [1, 0]);
     }
 }

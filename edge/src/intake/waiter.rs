@@ -98,7 +98,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn key(id: u8) -> PostKey {
-        PostKey::Id(PostHash::of_key(b"a.example", &[id]))
+        PostKey::Id(PostHash::of_key(b"a.example", &[id]), crate::post::retries::PostSender::default())
     }
 
     fn request(retries: &Retries, id: u8) -> (Waiter, Confirmation) {

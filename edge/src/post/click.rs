@@ -4,7 +4,7 @@
 
 use super::PostedEvent;
 use crate::sites::{Sites, is_subdomain};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use tidemark_model::data::schema::LINK_URL;
 use tidemark_model::data::web::canonical::{public_address, without_sessions};
 use tidemark_model::data::web::enrich::channel;
@@ -19,7 +19,7 @@ const FILES: &str = "\
 /// Folders in which wikis keep their files.
 const WIKI_FILES: [&str; 5] = ["_media", "download", "files", "images", "uploads"];
 
-#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Click {
     /// Target; empty for a file that the page has made. That of a link in a drawing may be relative.
     pub(super) url: String,

@@ -18,6 +18,7 @@ use crate::config::EdgeConfig;
 use crate::story::Story;
 use crate::visits::texts::TEXT_PREFIX;
 use click::Click;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ use trail::{Landing, PostedSession, PostedTrail};
 use url::form_urlencoded;
 
 /// Content of a request, for a single site.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Post<'a> {
     /// The site as the client sent it.
     pub(crate) site: Cow<'a, str>,
@@ -48,7 +49,7 @@ pub(crate) struct Post<'a> {
 }
 
 /// Element that is not an event.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct UnreadableEvent {
     /// The element, as the client sent it.
     pub(crate) text: String,
@@ -60,7 +61,7 @@ pub(crate) struct UnreadableEvent {
 type Dimensions<'a> = BTreeMap<Cow<'a, str>, Cow<'a, str>>;
 
 /// An event as the client sent it.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, Deserialize, PartialEq, Serialize)]
 pub(crate) struct PostedEvent<'a> {
     pub(crate) kind: Cow<'a, str>,
     /// Empty if the event has none.
@@ -85,6 +86,7 @@ pub(crate) struct PostedEvent<'a> {
     /// JSON with the markup of the page (`story`); empty if the event has none.
     pub(crate) markup: Cow<'a, str>,
     /// Meaning of the markup, once it is read. The dimensions above take precedence.
+    #[serde(skip)]
     pub(crate) story: Option<Arc<Story>>,
     /// True if a tracker on the page is known to have sent the event.
     pub(crate) is_from_page: bool,

@@ -3,11 +3,10 @@
 //! A post with an id is remembered in any case, because a browser may lose the reply. A post without one is recognised by its content, and
 //! only if its sender got no answer: a disk may take longer than the time limit of a request, and store the events a moment later.
 //!
-//! Ids outlast a clean restart. After a crash and at other edges they are known through the nodes (`intake::other_edges`).
+//! The ids are part of the [memory of readers](crate::readers), so they outlast a crash, and the site's next edge has them.
 
 use super::{PostedEvent, UnreadableEvent};
 use crate::visits::budget::{RETRY_WINDOW, Share};
-use crate::visits::restart::{restore_tables, save_tables};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
@@ -30,11 +29,74 @@ pub(crate) struct Arrival {
     pub(crate) times: TimeRules,
 }
 
+/// Tells posts with the same id apart. Servers with an edge each may count their posts with the same numbers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PostSender {
+    /// Edge that got the post from its sender; 0 stands for any.
+    edge: u64,
+    /// Hash of the fields that a retry repeats.
+    events: u64,
+}
+
+impl PostSender {
+    pub(crate) fn new(edge: u64, events: &[Result<PostedEvent<'_>, UnreadableEvent>]) -> Self {
+        Self { edge, events: events.iter().flatten().fold(0, |hash, event| event.content_hash(hash)) }
+    }
+
+    const fn may_be(self, other: Self) -> bool {
+        self.edge == other.edge || self.edge == 0 || self.events == other.events
+    }
+}
+
+/// Post with an id that counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CountedPost {
+    id: PostHash,
+    arrival: Arrival,
+    sender: PostSender,
+}
+
+impl CountedPost {
+    pub(crate) fn pack(&self, out: &mut Packer) {
+        let Arrival { now, times } = self.arrival;
+        out.bytes(&self.id.to_bytes());
+        out.signed(now.as_unix_ms());
+        out.number(times.accept_late.as_secs());
+        out.number(times.accept_old.as_secs());
+        out.number(self.sender.edge);
+        out.number(self.sender.events);
+    }
+
+    pub(crate) fn unpack(input: &mut Unpacker<'_>) -> Option<Self> {
+        let post = Self::unpack_without_sender(input)?;
+        Some(Self { sender: PostSender { edge: input.number()?, events: input.number()? }, ..post })
+    }
+
+    pub(crate) fn unpack_without_sender(input: &mut Unpacker<'_>) -> Option<Self> {
+        let id = PostHash::from_bytes(input.bytes()?.try_into().ok()?);
+        let now = EventTime::from_unix_ms(input.signed()?);
+        let [accept_late, accept_old] = [input.number()?, input.number()?].map(Duration::from_secs);
+        let arrival = Arrival { now, times: TimeRules { accept_late, accept_old } };
+        Some(Self { id, arrival, sender: PostSender::default() })
+    }
+}
+
 #[derive(Debug)]
 struct AttemptState {
     arrival: Arrival,
+    sender: PostSender,
     /// True if the events count. It may be set after the request has ended.
     counts: OnceLock<bool>,
+}
+
+impl AttemptState {
+    fn counted(arrival: Arrival, sender: PostSender) -> Outcome {
+        Arc::new(Self { arrival, sender, counts: true.into() })
+    }
+
+    const fn as_counted(&self, id: PostHash) -> CountedPost {
+        CountedPost { id, arrival: self.arrival, sender: self.sender }
+    }
 }
 
 type Outcome = Arc<AttemptState>;
@@ -44,20 +106,13 @@ type PostsBySite = FairTables<RecentPosts<Outcome>>;
 #[derive(Debug)]
 pub(crate) struct OutcomeSender {
     outcome: Outcome,
-    post_id: Option<u64>,
+    id: Option<PostHash>,
 }
 
 impl OutcomeSender {
-    /// Makes the id for other edges depend on the events. Servers with an edge each may count their posts with the same numbers.
-    pub(crate) fn with_events(mut self, events: &[Result<PostedEvent<'_>, UnreadableEvent>]) -> Self {
-        self.post_id =
-            self.post_id.map(|id| events.iter().flatten().fold(id, |hash, event| event.content_hash(hash)));
-        self
-    }
-
-    /// Returns the short form of the id, by which other edges know the post.
-    pub(crate) fn post_id(&self) -> Option<u64> {
-        self.post_id
+    /// Returns the entry that the post has once it counts, if it has an id.
+    pub(crate) fn as_counted(&self) -> Option<CountedPost> {
+        Some(self.outcome.as_counted(self.id?))
     }
 
     pub(crate) fn counts(self) {
@@ -74,7 +129,7 @@ impl Drop for OutcomeSender {
 /// Key by which a retry is recognised.
 #[derive(Debug)]
 pub(crate) enum PostKey {
-    Id(PostHash),
+    Id(PostHash, PostSender),
     /// Hashed only if needed.
     Content {
         sender: Vec<u8>,
@@ -103,7 +158,7 @@ pub(crate) struct Retries {
 #[cfg(test)]
 impl Default for Retries {
     fn default() -> Self {
-        Self::new(crate::visits::budget::MemoryBudget::default().own_ids)
+        Self::new(crate::visits::budget::MemoryBudget::default().post_ids)
     }
 }
 
@@ -137,12 +192,20 @@ impl Retries {
         arrival: Arrival,
     ) -> Result<(Attempt<'_>, OutcomeSender), Earlier> {
         let now = arrival.now;
-        let outcome = Arc::new(AttemptState { arrival, counts: OnceLock::new() });
+        let (id, sender) = match key {
+            PostKey::Id(hash, sender) => (Some(hash), sender),
+            PostKey::Content { .. } | PostKey::None => (None, PostSender::default()),
+        };
+        let outcome = Arc::new(AttemptState { arrival, sender, counts: OnceLock::new() });
         match &key {
-            PostKey::Id(hash) => self.with_id.lock().update(site, |posts| {
-                let checked = check_earlier(posts, *hash, now);
+            PostKey::Id(hash, _) => self.with_id.lock().update(site, |posts| {
+                let checked = check_earlier(posts, *hash, sender, now);
                 // The reply to a retry may be lost as well, so each attempt renews the id.
-                let earlier = if checked.is_err() { posts.take(*hash, now, |_| true) } else { None };
+                let earlier = if checked.is_err() {
+                    posts.take(*hash, now, |earlier| earlier.sender.may_be(sender))
+                } else {
+                    None
+                };
                 posts.insert(*hash, earlier.unwrap_or_else(|| Arc::clone(&outcome)), now);
                 checked
             })?,
@@ -158,48 +221,36 @@ impl Retries {
                         return Err(Earlier::Counted(earlier.arrival));
                     }
                     // A post that has counted just now is left for the next retry.
-                    check_earlier(posts, hash, now).map_err(|_| Earlier::InProgress)
+                    check_earlier(posts, hash, PostSender::default(), now).map_err(|_| Earlier::InProgress)
                 })?;
             }
             PostKey::Content { .. } | PostKey::None => {}
         }
-        let post_id = if let PostKey::Id(hash) = &key {
-            Some(u128::from_le_bytes(hash.to_bytes()) as u64)
-        } else {
-            None
-        };
         Ok((
             Attempt { retries: self, site: site.to_owned(), key, outcome: Arc::clone(&outcome) },
-            OutcomeSender { outcome, post_id },
+            OutcomeSender { outcome, id },
         ))
     }
 
-    /// Writes the ids of the posts that count.
-    pub(crate) fn save(&self, out: &mut Packer) {
-        save_tables(&self.with_id.lock(), out, |posts: &RecentPosts<Outcome>, out| {
-            for (hash, outcome) in posts.iter().filter(|(_, outcome)| outcome.counts.get() == Some(&true)) {
-                let Arrival { now, times } = outcome.arrival;
-                out.flag(true);
-                out.bytes(&hash.to_bytes());
-                out.signed(now.as_unix_ms());
-                out.number(times.accept_late.as_secs());
-                out.number(times.accept_old.as_secs());
-            }
-            out.flag(false);
-        });
+    pub(crate) fn sites(&self) -> Vec<String> {
+        self.with_id.lock().iter().map(|(site, _)| site.to_owned()).collect()
     }
 
-    pub(crate) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
-        restore_tables(&mut self.with_id.lock(), input, |posts: &mut RecentPosts<Outcome>, input| {
-            while input.flag()? {
-                let hash = PostHash::from_bytes(input.bytes()?.try_into().ok()?);
-                let now = EventTime::from_unix_ms(input.signed()?);
-                let [accept_late, accept_old] = [input.number()?, input.number()?].map(Duration::from_secs);
-                let arrival = Arrival { now, times: TimeRules { accept_late, accept_old } };
-                posts.insert(hash, Arc::new(AttemptState { arrival, counts: true.into() }), now);
+    /// Returns the posts of a site that count, oldest first.
+    pub(crate) fn counted(&self, site: &str) -> Vec<CountedPost> {
+        let by_site = self.with_id.lock();
+        let posts = by_site.get(site).into_iter().flat_map(RecentPosts::iter);
+        let counted = posts.filter(|(_, outcome)| outcome.counts.get() == Some(&true));
+        counted.map(|(id, outcome)| outcome.as_counted(id)).collect()
+    }
+
+    /// Adds a post that another process has counted.
+    pub(crate) fn merge(&self, site: &str, CountedPost { id, arrival, sender }: CountedPost, now: EventTime) {
+        self.with_id.lock().update(site, |posts| {
+            if check_earlier(posts, id, sender, now).is_ok() {
+                posts.insert(id, AttemptState::counted(arrival, sender), now);
             }
-            Some(())
-        })
+        });
     }
 
     /// Returns the attempt for a retry of a post that counts. Its sender may miss this confirmation as well.
@@ -208,18 +259,23 @@ impl Retries {
             retries: self,
             site: site.to_owned(),
             key,
-            outcome: Arc::new(AttemptState { arrival, counts: true.into() }),
+            outcome: AttemptState::counted(arrival, PostSender::default()),
         }
     }
 }
 
 /// Forgets the attempts of a post that do not count, and fails if there is another one.
-fn check_earlier(posts: &mut RecentPosts<Outcome>, hash: PostHash, now: EventTime) -> Result<(), Earlier> {
+fn check_earlier(
+    posts: &mut RecentPosts<Outcome>,
+    hash: PostHash,
+    sender: PostSender,
+    now: EventTime,
+) -> Result<(), Earlier> {
     if posts.get(hash, now).next().is_none() {
         return Ok(());
     }
     while posts.take(hash, now, |earlier| earlier.counts.get() == Some(&false)).is_some() {}
-    match posts.get(hash, now).next() {
+    match posts.get(hash, now).find(|earlier| earlier.sender.may_be(sender)) {
         None => Ok(()),
         Some(earlier) if earlier.counts.get() == Some(&true) => Err(Earlier::Counted(earlier.arrival)),
         Some(_) => Err(Earlier::InProgress),
@@ -262,7 +318,7 @@ mod tests {
     const NOW: Arrival = Arrival { now: EventTime::from_unix_ms(1_000), times: TimeRules::ANY_AGE };
 
     fn id(id: &str) -> PostKey {
-        PostKey::Id(PostHash::of_key(b"a.example", id.as_bytes()))
+        PostKey::Id(PostHash::of_key(b"a.example", id.as_bytes()), PostSender::default())
     }
 
     fn content(body: &'static str) -> PostKey {

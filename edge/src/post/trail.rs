@@ -3,7 +3,7 @@
 //! A field of another form comes from a sender that has its own use for the name.
 
 use super::{PostedEvent, posted};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tidemark_model::data::events::sender_clock::SenderClock;
 
@@ -11,7 +11,7 @@ use tidemark_model::data::events::sender_clock::SenderClock;
 const MAX_STEPS: usize = 128;
 
 /// Pages before the events of a post.
-#[derive(Debug, PartialEq)]
+#[derive(Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct PostedTrail<'a> {
     /// Text from an earlier reply; empty if the device has had none.
     pub(crate) known: String,
@@ -28,7 +28,7 @@ pub(super) struct JsonTrail<'a> {
 }
 
 /// See [`tidemark_model::data::web::visits::Session`].
-#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct PostedSession {
     pub(crate) id: String,
     pub(crate) ms: i64,
@@ -39,7 +39,7 @@ pub(crate) struct PostedSession {
 }
 
 /// Page on which a reader arrived before agreeing to be counted.
-#[derive(Clone, Debug, Deserialize, PartialEq)]
+#[derive(Clone, Debug, Deserialize, PartialEq, Serialize)]
 pub(crate) struct Landing {
     pub(crate) url: String,
     pub(crate) referrer: String,

@@ -12,9 +12,9 @@ use tidemark_server::log_throttle::LogThrottle;
 /// The tracker pauses for up to ten minutes between two attempts, and browsers delay the timers of hidden pages by up to one more.
 pub(crate) const RETRY_WINDOW: Duration = Duration::from_mins(11);
 
-/// Memory of an id with its outcome, and of the bare id of another edge, in hash tables that are partly empty.
-const OWN_ID_BYTES: usize = 256;
-const OTHER_ID_BYTES: usize = 48;
+/// Memory of an id with its outcome, and of a note for the day, in hash tables that are partly empty.
+const POST_ID_BYTES: usize = 256;
+const NOTE_BYTES: usize = 64;
 const SPARE_VISIT_BYTES: usize = 48 << 20;
 const SPARE_IDS: usize = 200_000;
 
@@ -35,16 +35,16 @@ impl Share {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MemoryBudget {
     pub(crate) visit_bytes: Share,
-    pub(crate) own_ids: Share,
-    pub(crate) other_ids: Share,
+    pub(crate) post_ids: Share,
+    pub(crate) notes: usize,
 }
 
 impl MemoryBudget {
     pub(crate) fn new(bytes: usize) -> Self {
         Self {
             visit_bytes: Share::new(bytes / 2, SPARE_VISIT_BYTES),
-            own_ids: Share::new(bytes / 8 * 3 / OWN_ID_BYTES, SPARE_IDS),
-            other_ids: Share::new(bytes / 8 / OTHER_ID_BYTES, SPARE_IDS),
+            post_ids: Share::new(bytes / 8 * 3 / POST_ID_BYTES, SPARE_IDS),
+            notes: bytes / 8 / NOTE_BYTES,
         }
     }
 }
@@ -65,7 +65,7 @@ pub(crate) struct EvictionLog {
 impl EvictionLog {
     /// Counts and logs evictions. Returns their number.
     pub(crate) fn record(&self, visits: &[Evictions], ids: &[Evictions], metrics: &EdgeMetrics) -> u64 {
-        let remedy = "raise --memory-budget, or add an edge";
+        let remedy = "raise --memory-budget";
         let mut total = 0;
         for visits in visits.iter().filter(|visits| visits.entries > 0) {
             total += visits.entries;
@@ -105,6 +105,6 @@ mod tests {
     fn the_default_holds_the_rates_of_posts_that_the_manual_names() {
         let budget = MemoryBudget::default();
         let seconds = RETRY_WINDOW.as_secs() as usize;
-        assert!(budget.own_ids.limit >= 7_000 * seconds && budget.other_ids.limit >= 12_000 * seconds);
+        assert!(budget.post_ids.limit >= 7_000 * seconds);
     }
 }

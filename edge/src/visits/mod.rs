@@ -1,21 +1,21 @@
 //! Visits of the edge's visitors.
-//!
-//! A crash and a second edge start a new visit for a visitor who is in the middle of one, unless the device carries it.
 
 pub(crate) mod budget;
 pub(crate) mod doubt;
-pub(crate) mod restart;
 mod seen_pages;
 pub(crate) mod texts;
 
+use crate::event::visitor::VisitorMode;
 use crate::event::{BuiltEvent, EventBuilder, RequestContext};
 use crate::post::post_result::PostResult;
 use crate::post::trail::PostedTrail;
+use crate::readers::salts::Salts;
 use crate::story::StoryReader;
 use budget::Share;
 use doubt::{Doubt, Evidence};
 use parking_lot::{Mutex, MutexGuard};
 use seen_pages::SeenPages;
+use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use texts::VisitTexts;
@@ -23,7 +23,7 @@ use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::visits::{
-    CarriedVisit, Clues, Credit, Page, PlacedPost, Session, VisitChange, VisitTracker,
+    CarriedVisit, Clues, Credit, Page, PlacedPost, SavedVisit, Session, VisitChange, VisitTracker,
 };
 use tidemark_proto::v1;
 
@@ -62,7 +62,7 @@ pub(crate) struct Trail {
 }
 
 /// Fields of a reply for the tracker.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, Deserialize, PartialEq, Eq, Serialize)]
 pub(crate) struct VisitReply {
     /// State of the device after the post.
     known: Option<String>,
@@ -98,16 +98,18 @@ pub(crate) struct Placed {
 pub(crate) struct Visits {
     by_site: Mutex<FairTables<VisitTracker>>,
     spare_bytes: usize,
-    texts: VisitTexts,
+    pub(crate) texts: VisitTexts,
+    salts: Salts,
     pages: SeenPages,
 }
 
 impl Visits {
-    pub(crate) fn new(texts: VisitTexts, bytes: Share) -> Self {
+    pub(crate) fn new(mode: &VisitorMode, salts: Salts, bytes: Share) -> Self {
+        let texts = VisitTexts::new(mode, salts.clone());
         let by_site = Mutex::new(FairTables::new(bytes.limit, move || {
             VisitTracker::in_groups(bytes.limit / GROUPS).keeping_ended(KEEP_ENDED[0])
         }));
-        Self { by_site, spare_bytes: bytes.spare, texts, pages: SeenPages::new() }
+        Self { by_site, spare_bytes: bytes.spare, texts, salts, pages: SeenPages::new() }
     }
 
     /// Reads the steps of a trail as their own posts are read.
@@ -151,7 +153,11 @@ impl Visits {
         let ToldVisits { by_event, mut trail, asks_for_visit } = told;
         let has_session = by_event.iter().any(|visit| matches!(visit, VisitOf::Session(..)));
         let unanswered = trail.take_if(|_| !has_session).map(Trail::into_pages).unwrap_or_default();
-        let mut post = PlacedPost { now_ms: now.as_unix_ms(), ..PlacedPost::default() };
+        let mut post = PlacedPost {
+            now_ms: now.as_unix_ms(),
+            timezone: self.salts.timezone(site),
+            ..PlacedPost::default()
+        };
         let mut doubts = Vec::new();
         let mut in_order: Vec<(usize, &mut v1::Event)> = events.iter_mut().enumerate().collect();
         in_order.sort_by_key(|(_, event)| event.time_ms);
@@ -169,7 +175,7 @@ impl Visits {
                     (VisitOf::Session(_, clues), None) => visits.place_by_time(event, clues, &mut post),
                     (VisitOf::Visitor { clues, text }, _) => {
                         if let Some(text) = text {
-                            if self.credit_by_text(site, text, event, visits) {
+                            if self.credit_by_text(site, text, event, visits, &post) {
                                 continue;
                             }
                             result.ignored.insert("visit".to_owned());
@@ -201,7 +207,7 @@ impl Visits {
                 Some(texts::plain_for_server(site, &trail.state.for_server()))
             } else {
                 let visit = self.lock().update(site, |visits| visits.visit_at_address(event));
-                self.texts.encrypted(site, &visit)
+                self.texts.encrypted(site, &visit, now)
             };
         }
         events.append(&mut post.marks);
@@ -209,12 +215,21 @@ impl Visits {
     }
 
     /// Returns false if the text is unreadable, too old, or that of another site.
-    fn credit_by_text(&self, site: &str, text: &str, event: &mut v1::Event, visits: &VisitTracker) -> bool {
-        let Some(mut visit) = self.texts.read(site, text) else { return false };
+    fn credit_by_text(
+        &self,
+        site: &str,
+        text: &str,
+        event: &mut v1::Event,
+        visits: &VisitTracker,
+        post: &PlacedPost,
+    ) -> bool {
+        let Some(mut visit) = self.texts.read(site, text, EventTime::from_unix_ms(post.now_ms)) else {
+            return false;
+        };
         if texts::is_from_memory(text) {
             visits.add_late_pages(&mut visit, event);
         }
-        visit.credit(event)
+        visit.credit(event, &post.timezone)
     }
 
     /// Credits a sale by the pages that have arrived until now. Returns true if none seems to be missing.
@@ -224,6 +239,26 @@ impl Visits {
 
     pub(crate) fn has_readers(&self, site: &str) -> bool {
         self.lock().get(site).is_some_and(|visits| !visits.is_empty())
+    }
+
+    pub(crate) fn is_running(&self, site: &str, visitor: u64, time: EventTime) -> bool {
+        self.lock().get(site).is_some_and(|visits| visits.is_running(site, visitor, time.as_unix_ms()))
+    }
+
+    pub(crate) fn rename(&self, site: &str, from: u64, to: u64, now: EventTime) {
+        self.lock().update(site, |visits| visits.rename(site, from, to, now.as_unix_ms()));
+    }
+
+    pub(crate) fn sites(&self) -> Vec<String> {
+        self.lock().iter().map(|(site, _)| site.to_owned()).collect()
+    }
+
+    pub(crate) fn saved(&self, site: &str) -> Vec<SavedVisit> {
+        self.lock().get(site).map(|visits| visits.saved().collect()).unwrap_or_default()
+    }
+
+    pub(crate) fn merge(&self, site: &str, visit: SavedVisit, now: EventTime) {
+        self.lock().update(site, |visits| visits.merge(visit, now.as_unix_ms()));
     }
 
     /// Undoes the changes of events that were not accepted.

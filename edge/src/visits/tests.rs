@@ -1,18 +1,17 @@
 //! Readers on their way to a sale. Pages below `/s` are stories, and `/gone` is an error page.
 
 use super::budget::MemoryBudget;
-use super::restart::ReaderMemory;
 use super::*;
 use crate::event::tests::{builder, context};
-use crate::event::visitor::{RandomSource, VisitorMode, Visitors};
-use crate::post::retries::{Arrival, PostKey};
+use crate::event::visitor::{RandomSource, Visitors};
+use crate::post::retries::{Arrival, PostKey, PostSender};
+use crate::readers::{ReaderMemory, old_files};
 use crate::sites::Sites;
 use serde_json::{Value, json};
-use std::path::Path;
+use std::sync::atomic::{AtomicU8, Ordering};
+use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::events::post::recent::PostHash;
-use tidemark_model::data::time::Clock;
-use tidemark_model::data::web::visits::Packer;
 
 const MIDNIGHT: i64 = 20_000 * DAY;
 const DAY: i64 = 86_400_000;
@@ -20,36 +19,24 @@ const GOOGLE: &str = "https://www.google.com/";
 const OWN: &str = "https://a.example/";
 const KEY: Option<&str> = Some("sixteen characters");
 
-#[derive(Debug)]
-struct Midnight;
-
-impl Clock for Midnight {
-    fn now(&self) -> EventTime {
-        EventTime::from_unix_ms(MIDNIGHT)
-    }
-}
-
 struct TestEdge {
     builder: EventBuilder,
-    memory: ReaderMemory,
+    memory: Arc<ReaderMemory>,
 }
 
 impl TestEdge {
     fn new() -> Self {
-        Self::start(Path::new("absent"), KEY, 0)
+        Self::start(KEY, MemoryBudget::default())
     }
 
-    fn start(folder: &Path, key: Option<&str>, seed: u8) -> Self {
+    fn start(key: Option<&str>, budget: MemoryBudget) -> Self {
+        static DRAWN: AtomicU8 = AtomicU8::new(0);
         let mode = VisitorMode::Daily { key: key.map(str::to_owned) };
-        let entropy: RandomSource = Arc::new(move |bytes| {
-            bytes.fill(seed);
+        let entropy: RandomSource = Arc::new(|bytes| {
+            bytes.fill(DRAWN.fetch_add(1, Ordering::Relaxed));
             Ok(())
         });
-        let visits = Arc::new(Visits::new(
-            VisitTexts::new(&mode, Arc::clone(&entropy)),
-            MemoryBudget::default().visit_bytes,
-        ));
-        let visitors = Arc::new(Visitors::new(mode, folder, entropy));
+        let memory = Arc::new(ReaderMemory::new(&mode, budget, &entropy));
         let origins = [
             "a.example=https://a.example",
             "a.example=https://pay.a.example",
@@ -57,17 +44,9 @@ impl TestEdge {
         ];
         let builder = EventBuilder {
             sites: Sites::parse(origins).unwrap().into(),
-            visitors: Arc::clone(&visitors),
+            visitors: Visitors { mode, memory: Arc::clone(&memory) },
             ..builder()
         };
-        let memory = ReaderMemory {
-            folder: folder.to_owned(),
-            clock: Arc::new(Midnight),
-            visitors,
-            visits,
-            retries: Arc::default(),
-        };
-        memory.restore();
         Self { builder, memory }
     }
 
@@ -311,56 +290,11 @@ fn texts_without_a_site_and_a_channel_open() {
         "tm1efihtV3d6P-6ceJ9JPWnlh5tTLy-t6FdUKmajN-addowDByBvTRkkyGtIsogWpb0EnXJhl2WVMP4kc2tC7g7XU3Z1F72wFeFD18GEIbcZ9EsTn2cdTG2HbgSNBaOQA0qkxJqS6w_GY9w",
         "tm1pAAEBAAZHb29nbGUAAAAGL29mZmVyAgEAAgCl0MGUof7ViVPKhfL0rDQA",
     ] {
-        let visit = TestEdge::new().memory.visits.texts.read("a.example", text).unwrap();
+        let visit = TestEdge::new().memory.visits.texts.read("a.example", text, EventTime::EPOCH).unwrap();
         assert!(format!("{visit:?}").contains("/offer"), "{visit:?}");
         let mut sale = v1::Event::default();
-        assert!(visit.credit(&mut sale));
+        assert!(visit.credit(&mut sale, &Timezone::default()));
         assert_eq!(details(&sale), ",,,", "a channel that was not recorded is not `direct`");
-    }
-}
-
-fn sale_with_text(edge: &TestEdge) -> Value {
-    let (_, result) = edge.post(&with(body(view("/storm", GOOGLE), 0), "ask", true), 0);
-    with(sale(), "visit", result.visit.visit)
-}
-
-#[test]
-fn a_text_outlasts_a_crash_also_if_the_edge_found_a_damaged_key() {
-    for is_damaged in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
-        if is_damaged {
-            std::fs::write(folder.path().join("visit-key"), "short").unwrap();
-        }
-        let sale = sale_with_text(&TestEdge::start(folder.path(), None, 0));
-        assert_eq!(credit(&TestEdge::start(folder.path(), None, 1).send(sale, DAY)), "Google,,/storm,/storm");
-    }
-}
-
-#[test]
-fn a_key_in_the_file_of_visits_is_taken_over() {
-    for has_other_key in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
-        let edge = TestEdge::start(folder.path(), None, 0);
-        let sale = sale_with_text(&edge);
-        let file = folder.path().join("visit-key");
-        let mut out = Packer::default();
-        out.signed(MIDNIGHT);
-        edge.memory.visitors.save(&mut out);
-        edge.memory.retries.save(&mut out);
-        out.bytes(&std::fs::read(&file).unwrap());
-        restart::save_tables(&edge.memory.visits.lock(), &mut out, VisitTracker::save);
-        let packed = out.finish();
-        let bytes = [&restart::checksum(&packed)[..], &packed].concat();
-        std::fs::write(folder.path().join("visits"), bytes).unwrap();
-        std::fs::remove_file(&file).unwrap();
-        if has_other_key {
-            std::fs::write(&file, [9; 32]).unwrap();
-        }
-        // The first of these edges ends in a crash.
-        for seed in [1, 2] {
-            let edge = TestEdge::start(folder.path(), None, seed);
-            assert_eq!(credit(&edge.send(sale.clone(), DAY)), "Google,,/storm,/storm");
-        }
     }
 }
 
@@ -397,28 +331,57 @@ fn a_step_without_markup_is_a_story_only_at_an_edge_that_has_seen_the_page() {
 }
 
 #[test]
-fn clean_restarts_around_midnight_keep_visits_texts_and_ids() {
-    let id = PostHash::of_key(b"a.example", b"1");
-    let arrival = Arrival { now: Midnight.now(), times: TimeRules::ANY_AGE };
+fn a_reader_is_one_visitor_of_each_local_day_and_a_visit_outlasts_every_midnight() {
+    const HOUR: i64 = 3_600_000;
     for key in [None, KEY] {
-        let folder = tempfile::tempdir().unwrap();
-        let mut edge = TestEdge::start(folder.path(), key, 0);
-        let (_, result) = edge.post(&with(body(view("/storm", GOOGLE), -2), "ask", true), -2);
-        edge.memory.retries.begin("a.example", PostKey::Id(id), arrival).unwrap().1.counts();
-        for (seed, at_ms) in [(1, -1), (2, 1), (3, 2)] {
-            edge.memory.save();
-            edge = TestEdge::start(folder.path(), key, seed);
-            assert_eq!(credit(&edge.send(sale(), at_ms)), "Google,,/storm,/storm");
-        }
-        assert!(!folder.path().join("visits").exists());
-        assert!(edge.memory.retries.begin("a.example", PostKey::Id(id), arrival).is_err());
-        assert_eq!(
-            credit(&edge.send(with(sale(), "visit", result.visit.visit), DAY)),
-            "Google,,/storm,/storm"
-        );
-        std::fs::write(folder.path().join("visits"), "a damaged file").unwrap();
-        assert_eq!(credit(&TestEdge::start(folder.path(), key, 4).send(sale(), 3)), ",,,");
+        let edge = TestEdge::start(key, MemoryBudget::default());
+        let zone =
+            v1::SiteSalts { site: "a.example".into(), timezone: "Asia/Tokyo".into(), salts: Vec::new() };
+        edge.memory.salts.merge(&[zone], EventTime::from_unix_ms(MIDNIGHT));
+        let midnight = 15 * HOUR;
+        let views =
+            [-16 * HOUR, -14 * HOUR, -1, 1, 10 * HOUR, DAY - 1, DAY + 1, DAY + 10 * HOUR, 2 * DAY + HOUR]
+                .map(|after| edge.send(view("/storm", GOOGLE), midnight + after));
+        let first_of = |view: &v1::Event| {
+            views.iter().position(|other| other.visitor_hash == view.visitor_hash).unwrap()
+        };
+        assert_eq!(views.each_ref().map(first_of), [0, 0, 0, 0, 0, 0, 6, 6, 8], "{key:?}");
+        assert_eq!(views.each_ref().map(is_start), [true, true, true, false, true, true, false, true, true]);
     }
+}
+
+#[test]
+fn a_copy_of_the_memory_has_visits_and_ids_and_replaces_no_later_state() {
+    let now = EventTime::from_unix_ms(MIDNIGHT + 5);
+    let begin = |edge: &TestEdge| {
+        let key = PostKey::Id(PostHash::of_key(b"a.example", b"1"), PostSender::default());
+        let begun = edge.memory.retries.begin("a.example", key, Arrival { now, times: TimeRules::ANY_AGE });
+        begun.map(|(_, outcome)| outcome.counts()).is_ok()
+    };
+    let [first, second] = [TestEdge::new(), TestEdge::new()];
+    first.send(view("/storm", GOOGLE), 1);
+    let earlier = first.memory.copy("a.example");
+    first.send(view("/ship", OWN), 2);
+    assert!(begin(&first));
+    for piece in first.memory.copy("a.example").iter().chain(&earlier) {
+        second.memory.apply(piece.as_bytes(), now, |_| true).unwrap();
+    }
+    assert_eq!(credit(&second.send(sale(), 6)), "Google,,/storm,/ship");
+    assert!(!begin(&second));
+}
+
+#[test]
+fn the_files_of_an_older_spool_give_its_visitor_its_visit_and_the_key_of_its_texts() {
+    let edge = TestEdge::start(None, MemoryBudget::default());
+    let folder = tempfile::tempdir().unwrap();
+    let stored = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/spool-6");
+    for name in ["salt", "visits", "visit-key"] {
+        std::fs::copy(stored.join(name), folder.path().join(name)).unwrap();
+    }
+    old_files::read(folder.path(), &edge.memory, EventTime::from_unix_ms(MIDNIGHT + DAY / 2));
+    assert_eq!(credit(&edge.send(sale(), DAY / 2)), "Google,,/storm,/storm");
+    let text = std::fs::read_to_string(stored.join("text")).unwrap();
+    assert_eq!(credit(&edge.send(with(sale(), "visit", text.trim()), 3 * DAY)), "Google,,/storm,/storm");
 }
 
 #[test]
@@ -441,7 +404,7 @@ fn a_flood_of_visitors_splits_only_the_visits_of_its_site() {
     }
     assert_eq!([events("a.example", 1), events("b.example", 1)], [2, 1]);
     let kept = edge.memory.visits.lock().get("b.example").unwrap().len() as u64;
-    let evictions = edge.memory.visits.forget_ended(Midnight.now());
+    let evictions = edge.memory.visits.forget_ended(EventTime::from_unix_ms(MIDNIGHT));
     assert_eq!(evictions, Evictions { entries: 200 - kept, owner: "b.example".to_owned() });
 }
 
@@ -449,9 +412,8 @@ fn a_flood_of_visitors_splits_only_the_visits_of_its_site() {
 fn the_default_budget_holds_500_new_visits_a_second_and_the_ended_visit_of_a_small_site() {
     // One visit a second, in that part of the memory.
     let Share { limit, spare } = MemoryBudget::default().visit_bytes;
-    let mut edge = TestEdge::new();
-    let texts = VisitTexts::new(&VisitorMode::Daily { key: None }, Arc::new(|_| Ok(())));
-    edge.memory.visits = Arc::new(Visits::new(texts, Share { limit: limit / 500, spare: spare / 500 }));
+    let visit_bytes = Share { limit: limit / 500, spare: spare / 500 };
+    let edge = TestEdge::start(KEY, MemoryBudget { visit_bytes, ..MemoryBudget::default() });
     edge.send(view("/storm", GOOGLE), 0);
     let about = json!({"title": "The council decides on the future of the old harbour", "author": "Ann Lee", "section": "News",
         "tag": ["harbour", "council"], "published_at": "2024-01-01T08:00:00Z"});
@@ -482,7 +444,7 @@ fn a_sale_that_is_repeated_hours_later_has_the_visit_of_its_time() {
     const HOUR: i64 = DAY / 24;
     for (view_ms, arrival_ms) in [(HOUR, 20 * HOUR), (-1, 4 * HOUR), (-HOUR, HOUR)] {
         for key in [None, KEY] {
-            let edge = TestEdge::start(Path::new("absent"), key, 0);
+            let edge = TestEdge::start(key, MemoryBudget::default());
             edge.send(view("/storm", GOOGLE), view_ms);
             edge.memory.visits.forget_ended(EventTime::from_unix_ms(MIDNIGHT + arrival_ms));
             assert!(is_start(&edge.send(view("/s2", ""), arrival_ms)));

@@ -6,17 +6,17 @@
 //! A text for a server ends with a hash of its site, within the encryption. Otherwise the owner of another site could post the text, and
 //! read its pages in a query.
 
-use crate::event::visitor::{RandomSource, VisitorMode, write_private};
+use crate::event::visitor::VisitorMode;
+use crate::readers::salts::Salts;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chacha20poly1305::aead::Aead as _;
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
-use std::path::Path;
 use std::sync::OnceLock;
-use std::{fs, io};
+use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical;
-use tidemark_model::data::web::visitor::salt_of_key;
-use tidemark_model::data::web::visits::{CarriedVisit, Unpacker};
+use tidemark_model::data::web::visitor::{Salt, salt_of_key};
+use tidemark_model::data::web::visits::CarriedVisit;
 
 /// Start of all texts, with the version of their form.
 pub(crate) const TEXT_PREFIX: &str = "tm1";
@@ -28,14 +28,12 @@ const PADDED_BYTES: usize = 64;
 /// Start of the ending that names the site. Shops also hold texts without an ending, which are valid for any site.
 const SITE_MARK: &[u8] = b"\xffsite";
 const SITE_ENDING_BYTES: usize = 18;
-/// File of a drawn key, in the edge's folder.
-const KEY_FILE: &str = "visit-key";
 
 pub(crate) struct VisitTexts {
-    /// Derived from the key for visitors, or else set at the start by [`Self::keep_key`].
-    key: OnceLock<[u8; 32]>,
-    is_derived: bool,
-    entropy: RandomSource,
+    /// Derived from the key for visitors. Without it, each site has a key among its salts.
+    derived: Option<Salt>,
+    former: OnceLock<Salt>,
+    salts: Salts,
 }
 
 /// Returns the text that a device keeps.
@@ -72,52 +70,36 @@ fn decode(text: &str, prefix: &str) -> Option<Vec<u8>> {
 }
 
 impl VisitTexts {
-    pub(crate) fn new(mode: &VisitorMode, entropy: RandomSource) -> Self {
-        let derived = OnceLock::new();
-        if let VisitorMode::Fixed { key } | VisitorMode::Daily { key: Some(key) } = mode {
-            _ = derived.set(salt_of_key(&format!("texts of visits {key}")));
-        }
-        Self { is_derived: derived.get().is_some(), key: derived, entropy }
+    pub(crate) fn new(mode: &VisitorMode, salts: Salts) -> Self {
+        let derived = match mode {
+            VisitorMode::Fixed { key } | VisitorMode::Daily { key: Some(key) } => {
+                Some(salt_of_key(&format!("texts of visits {key}")))
+            }
+            VisitorMode::Daily { key: None } | VisitorMode::None => None,
+        };
+        Self { derived, former: OnceLock::new(), salts }
     }
 
-    /// Loads or draws the key, and stores it before any text uses it, so that texts outlast a crash.
-    ///
-    /// A [restored](Self::restore) key replaces that of the file, because the latest texts use it.
-    pub(super) fn keep_key(&self, folder: &Path) {
-        if self.is_derived {
-            return;
-        }
-        let file = folder.join(KEY_FILE);
-        let stored = fs::read(&file)
-            .and_then(|bytes| <[u8; 32]>::try_from(bytes).map_err(|_| io::ErrorKind::InvalidData.into()));
-        if let Err(error) = &stored
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(file = %file.display(), %error, "cannot read the key for texts of visits");
-        }
-        let stored = stored.ok();
-        let Some(key) = self.key.get().copied().or(stored).or_else(|| self.draw()) else { return };
-        _ = self.key.set(key);
-        if stored != Some(key)
-            && let Err(error) = write_private(&file, &[&key])
-        {
-            tracing::warn!(file = %file.display(), %error, "cannot store the key for texts of visits");
-        }
+    /// Adds the key of earlier texts.
+    pub(crate) fn read_also_with(&self, key: Salt) {
+        _ = self.former.set(key);
     }
 
     /// Returns `None` if the system has no random numbers.
-    pub(super) fn encrypted(&self, site: &str, visit: &CarriedVisit) -> Option<String> {
-        let nonce: [u8; NONCE_BYTES] = self.draw()?;
+    pub(super) fn encrypted(&self, site: &str, visit: &CarriedVisit, now: EventTime) -> Option<String> {
+        let nonce: [u8; NONCE_BYTES] = self.salts.draw().ok()?;
         let mut packed = visit.pack();
         packed.resize(packed.len().next_multiple_of(PADDED_BYTES), 0);
         packed.extend(site_ending(site));
-        let sealed = self.cipher()?.encrypt(&XNonce::from(nonce), packed.as_slice()).ok()?;
+        let sealed = XChaCha20Poly1305::new(&self.key(site, now)?.into())
+            .encrypt(&XNonce::from(nonce), packed.as_slice())
+            .ok()?;
         Some([ENCRYPTED, &URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat())].concat())
     }
 
     /// Reads a text of either form, unless it is that of another site. The result must not go back to the sender.
-    pub(super) fn read(&self, site: &str, text: &str) -> Option<CarriedVisit> {
-        let packed = decode(text, PLAIN).or_else(|| self.decrypt(text))?;
+    pub(super) fn read(&self, site: &str, text: &str, now: EventTime) -> Option<CarriedVisit> {
+        let packed = decode(text, PLAIN).or_else(|| self.decrypt(site, text, now))?;
         let ending = packed.last_chunk::<SITE_ENDING_BYTES>().filter(|ending| ending.starts_with(SITE_MARK));
         if ending.is_some_and(|ending| site_ending(site) != ending) {
             return None;
@@ -125,28 +107,14 @@ impl VisitTexts {
         CarriedVisit::unpack(&packed)
     }
 
-    fn decrypt(&self, text: &str) -> Option<Vec<u8>> {
+    fn decrypt(&self, site: &str, text: &str, now: EventTime) -> Option<Vec<u8>> {
         let bytes = decode(text, ENCRYPTED)?;
         let (nonce, sealed) = bytes.split_first_chunk::<NONCE_BYTES>()?;
-        self.cipher()?.decrypt(&XNonce::from(*nonce), sealed).ok()
+        let mut keys = self.key(site, now).into_iter().chain(self.former.get().copied());
+        keys.find_map(|key| XChaCha20Poly1305::new(&key.into()).decrypt(&XNonce::from(*nonce), sealed).ok())
     }
 
-    /// Reads the key in the memory of a stopped edge, if it has one.
-    pub(super) fn restore(&self, input: &mut Unpacker<'_>) -> Option<()> {
-        if let Ok(key) = <[u8; 32]>::try_from(input.bytes()?) {
-            _ = self.key.set(key);
-        }
-        Some(())
-    }
-
-    fn cipher(&self) -> Option<XChaCha20Poly1305> {
-        let key = *self.key.get()?;
-        Some(XChaCha20Poly1305::new(&key.into()))
-    }
-
-    fn draw<const N: usize>(&self) -> Option<[u8; N]> {
-        let mut bytes = [0; N];
-        (self.entropy)(&mut bytes).ok()?;
-        Some(bytes)
+    fn key(&self, site: &str, now: EventTime) -> Option<Salt> {
+        self.derived.or_else(|| self.salts.permanent(site, now))
     }
 }

@@ -36,6 +36,7 @@ use std::time::Duration;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::frames::shard::ShardRules;
 use tidemark_model::data::time::{Clock, EventTime};
@@ -69,6 +70,8 @@ pub(crate) struct Inner {
     pub(crate) rules: ShardRules,
     pub(crate) import_times: TimeRules,
     pub(crate) keep_params: KeepParams,
+    /// Without those that owners have set.
+    pub(crate) calendars: SiteCalendars,
     pub(crate) acceptance: Arc<Acceptance>,
     pub(crate) orders: WaitingOrders,
     pub(crate) clock: Arc<dyn Clock>,

@@ -96,11 +96,8 @@ const INGEST_CALLS: &[Call] = &[
     Call::stream("SendBlockBatches", Requirement::INGEST),
 ];
 
-const EDGE_CALLS: &[Call] = &[
-    Call::new("Publish", Requirement::INGEST),
-    Call::stream("Poll", Requirement::INGEST),
-    Call::new("ListSites", Requirement::INGEST),
-];
+const EDGE_CALLS: &[Call] =
+    &[Call::new("ListSites", Requirement::INGEST), Call::new("CheckIn", Requirement::INGEST)];
 
 const ADMIN_CALLS: &[Call] = &[
     Call::new("Members", Requirement::ADMIN),
@@ -127,7 +124,7 @@ pub(crate) fn routes(
     let routes = GrpcServices::new(access)
         .with_upload_bytes(services.upload_bytes())
         .service(ingest, INGEST_CALLS)
-        .service(EdgesServer::new(services.edges()), EDGE_CALLS)
+        .service(EdgesServer::new(services.edges()).max_decoding_message_size(MAX_MESSAGE_BYTES), EDGE_CALLS)
         .service(admin, ADMIN_CALLS)
         .service(refused, tidemark_refused::CALLS)
         .service_for_members(cluster)

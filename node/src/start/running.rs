@@ -154,6 +154,7 @@ impl RunningParts {
     fn services(&self, parts: &NodeParts, storage: Storage, router: Arc<Router>) -> Services {
         let TaskContext { config, clock, resources, history, meter, .. } = &self.context;
         Services::new(Inner {
+            calendars: config.calendars.clone(),
             id: config.id.clone(),
             view: parts.membership.view(),
             peers: Arc::clone(&router.peers),

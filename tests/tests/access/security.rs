@@ -178,7 +178,7 @@ async fn all_calls(world: &TestWorld, token: &str) -> Vec<(&'static str, Code)> 
         ("Ingest/SendRows", code(ingest.send_rows(one_batch()).await)),
         ("Ingest/SendBlocks", code(ingest.send_blocks(one_block()).await)),
         ("Ingest/SendBlockBatches", code(ingest.send_block_batches(one_group()).await)),
-        ("Edges/Publish", code(edges.publish(v1::PublishRequest::default()).await)),
+        ("Edges/CheckIn", code(edges.check_in(v1::CheckInRequest::default()).await)),
         ("Analytics/Query", code(analytics.query(wire_question(OURS)).await)),
         ("Analytics/Sites", code(analytics.sites(v1::SitesRequest {}).await)),
         ("Analytics/Describe", code(analytics.describe(v1::DescribeRequest {}).await)),
@@ -265,7 +265,7 @@ async fn every_call_is_refused_without_a_token_that_is_for_it() {
         "Ingest/SendRows" | "Ingest/SendBlocks" | "Ingest/SendBlockBatches" | "RefusedEvents/Keep" => {
             scope == "ingest"
         }
-        "Edges/Publish" => scope == "ingest",
+        "Edges/CheckIn" => scope == "ingest",
         "Admin/Placement" => ["ingest", "query", "admin"].contains(&scope),
         "Admin/WatchPlacement" => scope == "ingest" || scope == "admin",
         "Analytics/WatchFlow" => false,

@@ -54,7 +54,7 @@ async fn a_preflight_request_gets_the_allowed_origin() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_address_above_its_rate_limit_gets_retry_after_and_others_are_not_affected() {
     let rig = TestEdge::start_with(|config| {
-        config.trusted_proxies = 1;
+        config.trusted_proxies = Some(1);
         config.address_rate = 2;
         config.site_rate = 20;
     })

@@ -246,18 +246,14 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
     let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
     let post = json!({"site": SITE, "id": "x", "events": [{"url": "/thanks"}]});
     send(&rig, "/v1/collect", post.clone()).await;
-    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 1).await;
     send(&other, "/v1/collect", post).await;
-    tokio::join!(until_delivered(&rig, 1), until_delivered(&other, 1));
     add_goal(&rig, "url", "/thanks").await;
     assert_eq!(ask(&rig, "filter=goal=/thanks").await, json!([[1]]));
     assert_eq!(ask(&rig, "measures=views,visits").await, json!([[1, 1]]));
     for (edge, visitor) in [(&rig, "ann"), (&other, "bo")] {
         let events = ["view", "signup"].map(|kind| json!({"kind": kind, "url": "/", "visitor": visitor}));
         send(edge, "/v1/collect", json!({"site": SITE, "id": "2", "events": events})).await;
-        until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 2).await;
     }
-    tokio::join!(until_delivered(&rig, 3), until_delivered(&other, 3));
     assert_eq!(ask(&rig, "filter=url=/&measures=count()").await, json!([[4]]), "other posts with one id");
 }
 
@@ -272,12 +268,9 @@ async fn a_post_with_nothing_but_a_repeat_adds_nothing_at_an_edge_that_sees_anot
     for id in ["first", "repeat"] {
         assert!(TestEdge::status(rig.beacon(&post(id, &answer))).await.is_success());
     }
-    // Two posts, and the answer.
-    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 3).await;
     for post in [post("repeat", &answer), post("last", &json!({"url": "/"}))] {
         assert!(TestEdge::status(other.beacon(&post)).await.is_success());
     }
-    tokio::join!(until_delivered(&rig, 2), until_delivered(&other, 2));
     assert_eq!(ask(&rig, "measures=count(poll_answer),views").await, json!([[1, 1]]));
 }
 
@@ -341,7 +334,6 @@ async fn an_order_without_a_visit_waits_for_the_copy_of_the_browser_at_any_edge(
     let other = TestEdge::start_on(cluster.url(0), None, Arc::clone(&clock), |_| {}).await.ready().await;
     let rig = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
     track(&rig, "view", "/storm", "https://www.google.com/", 1).await;
-    until_metric(&other, "tidemark_edge_posts_of_other_edges_total", 1).await;
     for edge in [&rig, &other] {
         collect(edge, json!(["1", "2", "3"].map(|id| sale("purchase", id, "/hook", 990)))).await;
     }

@@ -42,7 +42,7 @@ async fn is_capped(rig: &TestEdge, site: &str, address: &str, authors: std::ops:
 async fn an_address_with_a_rate_brings_a_limited_number_of_new_values() {
     for (rate, has_limit) in [(100, true), (0, false)] {
         let rig = TestEdge::start_with(|config| {
-            config.trusted_proxies = 1;
+            config.trusted_proxies = Some(1);
             config.address_rate = rate;
             config.visitor = tidemark_edge::VisitorMode::None;
         })

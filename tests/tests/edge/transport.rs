@@ -114,7 +114,7 @@ async fn proxy_of(edge: String) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_can_serve_the_edge_below_a_path_and_visitors_keep_their_addresses() {
-    let rig = TestEdge::start_with(|config| config.trusted_proxies = 1).await;
+    let rig = TestEdge::start_with(|config| config.trusted_proxies = Some(1)).await;
     let proxy = proxy_of(rig.url("")).await;
     for script in ["/s.js", "/tidemark.js"] {
         let reply = rig.client.get(format!("{proxy}{script}")).header("x-client", "203.0.113.7").send().await;

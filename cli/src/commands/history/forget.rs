@@ -58,6 +58,9 @@ pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
     let started = SystemClock.now();
     // This comes first: a damaged day here must not keep the request from the other regions.
     let has_regions = !options.dry_run && request_elsewhere(&maintenance.store, &request, started).await?;
+    if !options.dry_run {
+        maintenance.convert_old_files(&context).await?;
+    }
     let report = jobs::forget(&context, &request).await?;
     output::print(&to_text(report, options.dry_run, started))?;
     if has_regions {

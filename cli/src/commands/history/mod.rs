@@ -157,12 +157,10 @@ impl Maintenance {
         Ok(JobSettings { calendars: self.calendars.clone(), ..settings })
     }
 
-    /// Warns if days await their conversion. `effect` says what the command leaves out for them.
-    fn note_unconverted(&self, effect: &str) {
-        let days = convert::days_left(&self.catalog.current());
-        if days > 0 {
-            output::note(&format!("warning: {days} days wait for a node to convert them, and {effect}"));
-        }
+    /// Converts the days whose files the command cannot read.
+    async fn convert_old_files(&self, context: &JobContext) -> anyhow::Result<()> {
+        let always = EventTime::EPOCH..EventTime::from_unix_ms(i64::MAX);
+        Ok(convert::for_command(context, always, &self.rules, false).await?)
     }
 
     fn job_context(&self, writer: &str) -> anyhow::Result<JobContext> {

@@ -27,9 +27,7 @@ pub(crate) async fn run(options: &RebuildOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let context = maintenance.job_context("rebuild")?;
     let site = Some(options.site.as_str()).filter(|site| *site != "*");
-    if site.is_none() {
-        convert::before_rebuild(&context, from.time()..to.time(), &maintenance.rules).await?;
-    }
+    convert::for_command(&context, from.time()..to.time(), &maintenance.rules, site.is_none()).await?;
     let text = match jobs::rebuild(&context, site, from, to, &maintenance.rules.schema).await? {
         Some(rebuilt) => format!(
             "rebuilt {} buckets; {} is valid now, and nodes read it within ten seconds\n",

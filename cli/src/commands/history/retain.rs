@@ -4,6 +4,7 @@ use super::MaintenanceOptions;
 use crate::output;
 use crate::settings::history::RetentionSettings;
 use clap::Args;
+use tidemark_history::convert;
 use tidemark_history::jobs;
 use tidemark_history::jobs::retention::{Expiry, plan};
 use tidemark_history::retention::{GARBAGE_AFTER, Retention};
@@ -65,7 +66,12 @@ pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
             "warning: no node has recorded its rules in the store: only the periods that you give apply, and --site-old-events has its default",
         ),
     }
-    maintenance.note_unconverted("keep their raw events until then");
+    let days = convert::days_left(&maintenance.catalog.current());
+    if days > 0 {
+        output::note(&format!(
+            "warning: {days} days wait for a node to convert them, and keep their raw events until then"
+        ));
+    }
     let context = maintenance.job_context("retain")?;
     let garbage = if options.delete {
         jobs::expire(&context, &retention).await?;

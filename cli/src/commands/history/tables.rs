@@ -25,8 +25,8 @@ pub(crate) struct TablesOptions {
 
 pub(crate) async fn run(options: &TablesOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
-    maintenance.note_unconverted("may be missing in the tables until then");
     let context = maintenance.job_context("tables")?;
+    maintenance.convert_old_files(&context).await?;
     let tables = Tables(options.tables.iter().copied().collect());
     let reports = tables.update(&HistoryAccess::new(context, maintenance.rules.schema)).await?;
     Ok(output::print(&to_text(&reports))?)

@@ -45,6 +45,11 @@ impl Timezone {
         EventTime::from_unix_ms(time.as_unix_ms().saturating_add(ahead_ms))
     }
 
+    /// Returns the local date at a time, in days since 1970.
+    pub fn date(&self, time: EventTime) -> i64 {
+        self.local_time(time).as_unix_ms().div_euclid(86_400_000)
+    }
+
     /// Returns the time at which clocks of this zone show `shown`, which is given as if they showed UTC. Of an hour that they show twice, the
     /// first one counts.
     pub fn time_of_local(&self, shown: EventTime) -> EventTime {

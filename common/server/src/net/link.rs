@@ -58,6 +58,14 @@ pub trait Connect: Send + Sync + fmt::Debug + 'static {
     /// # Errors
     /// If the address is invalid.
     fn connect(&self, address: &str) -> Result<Link, AddressError>;
+
+    /// Like [`connect`](Self::connect), but shows no credential, and takes any certificate. The messages must protect themselves.
+    ///
+    /// # Errors
+    /// If the address is invalid.
+    fn connect_anonymously(&self, address: &str, _has_tls: bool) -> Result<Link, AddressError> {
+        self.connect(address)
+    }
 }
 
 /// Header with the secret by which parts of one process recognise each other without TLS.
@@ -122,6 +130,10 @@ impl Connect for Dialer {
             None => endpoint.connect_lazy(),
             Some(tls) => endpoint.connect_with_connector_lazy(connector(tls)),
         }))
+    }
+
+    fn connect_anonymously(&self, address: &str, has_tls: bool) -> Result<Link, AddressError> {
+        Self { tls: has_tls.then(ClientTls::unverified).flatten(), credential: None }.connect(address)
     }
 }
 

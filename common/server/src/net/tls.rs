@@ -140,6 +140,12 @@ impl ClientTls {
         Self::with_roots(roots)
     }
 
+    /// Takes any certificate.
+    pub(super) fn unverified() -> Option<Self> {
+        let config = client_config(AnyCertificate(provider())).ok()?;
+        Some(Self(Source::Fixed(Arc::new(config.with_no_client_auth()).with_protocols())))
+    }
+
     fn with_roots(roots: RootCertStore) -> Result<Self, TlsError> {
         let verifier = MemberCertVerifier::new(roots).map_err(TlsError::NoRoots)?;
         let config = client_config(verifier).map_err(|error| TlsError::NoRoots(error.to_string()))?;
@@ -243,7 +249,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 type WantsCertificate = rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>;
 
-fn client_config(verifier: MemberCertVerifier) -> Result<WantsCertificate, Error> {
+fn client_config(verifier: impl ServerCertVerifier + 'static) -> Result<WantsCertificate, Error> {
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
@@ -285,6 +291,45 @@ fn is_member(certificate: &CertificateDer<'_>) -> bool {
     let Ok(name) = DnsName::try_from(MEMBER_NAME) else { return false };
     let parsed = webpki::EndEntityCert::try_from(certificate);
     parsed.is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(&ServerName::DnsName(name)).is_ok())
+}
+
+/// Verifies nothing. It serves callers that only need to get through the TLS of a port.
+#[derive(Debug)]
+struct AnyCertificate(Arc<CryptoProvider>);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.signature_verification_algorithms.supported_schemes()
+    }
 }
 
 /// Accepts certificates of members at any address, and others for the name of their host.

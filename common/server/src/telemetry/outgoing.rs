@@ -27,6 +27,10 @@ impl Connect for TracingConnect {
         let methods = Arc::clone(&self.methods);
         Ok(Link::new(TracedLink { link, server: self.server, tracing, methods }))
     }
+
+    fn connect_anonymously(&self, address: &str, has_tls: bool) -> Result<Link, AddressError> {
+        self.inner.connect_anonymously(address, has_tls)
+    }
 }
 
 #[derive(Clone, Debug)]

@@ -118,25 +118,34 @@ pub fn run<'a>(
     Box::pin(take_step(context, &step.days, rules, check_records))
 }
 
-/// Converts the days in a range whose records are damaged, as far as a [rebuild](crate::jobs::rebuild) of them needs. Nodes leave such days
-/// alone, because the events of a lost commit would go without a trace.
+/// Converts the days with old files that touch a range, for a command that cannot read such files. Leaves out damaged days, which the command
+/// then reports.
+///
+/// Nodes leave a day with a lost commit alone, because its events would go without a trace. It is converted here if the command `repairs` it.
 ///
 /// # Errors
-/// See [`JobError`].
-pub fn before_rebuild<'a>(
+/// If the store does not answer.
+pub fn for_command<'a>(
     context: &'a JobContext,
     range: Range<EventTime>,
     rules: &'a StoreRules,
+    repairs: bool,
 ) -> BoxFuture<'a, Result<(), JobError>> {
     Box::pin(async move {
         context.catalog.refresh(RefreshScope::All).await?;
         let history = context.catalog.current();
-        let is_inside = |day: &DayStart| range.start <= day.time() && day.end() <= range.end;
-        for day in history.all_days().map(|day| day.start()).filter(is_inside) {
-            while check_records(&history, day).is_err()
-                && context.catalog.current().day(day).is_some_and(|day| day.has_old_files())
-            {
-                take_step(context, &[day], rules, check_hidden_events).await?;
+        let days = history.all_days().map(|day| day.start());
+        for day in days.filter(|day| range.start < day.end() && day.time() < range.end) {
+            let is_repaired = repairs && range.start <= day.time() && day.end() <= range.end;
+            let check_damage = if is_repaired { check_hidden_events } else { check_records };
+            while context.catalog.current().day(day).is_some_and(|day| day.has_old_files()) {
+                match take_step(context, &[day], rules, check_damage).await {
+                    Err(error) if error.is_damage() => {
+                        tracing::warn!(%error, %day, "cannot convert a day");
+                        break;
+                    }
+                    other => _ = other?,
+                }
             }
         }
         Ok(())

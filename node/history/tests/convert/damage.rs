@@ -3,7 +3,7 @@
 use super::{Converter, assert_numbers, convert_all, date, form, numbers, rules, settings, stored};
 use crate::world::{World, after, bucket, days, events};
 use tidemark_history::catalog::DayForm;
-use tidemark_history::convert::{before_rebuild, days_left};
+use tidemark_history::convert::{days_left, for_command};
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs;
 
@@ -100,7 +100,10 @@ async fn a_day_with_a_lost_commit_waits_for_its_rebuild() {
         );
 
         let context = world.context_with(settings(&world));
-        before_rebuild(&context, day.time()..day.end(), &rules(&world)).await.unwrap();
+        for repairs in [false, true] {
+            assert_eq!(days_left(&world.catalog.current()), 1);
+            for_command(&context, day.time()..day.end(), &rules(&world), repairs).await.unwrap();
+        }
         jobs::rebuild(&context, None, bucket(day, 0), after(day), &world.schema).await.unwrap().unwrap();
         convert_all(&world).await;
         assert_eq!(world.catalog.current().damage_of(day), []);

@@ -174,9 +174,7 @@ fn add_rows(all: &mut NumbersByDay, day: DayStart, rows: &SegmentRows) {
         for (measure, column) in rows.schema.measures().iter().zip(&rows.measures) {
             let sum = match column {
                 MeasureColumn::Integers(values) => values.get(row).copied().unwrap_or(0),
-                MeasureColumn::Distributions(values) => {
-                    values.get(row).map_or(0, |values| values.sum() as u64)
-                }
+                MeasureColumn::Distributions(values) => values.get(row).map_or(0, |values| values.sum()),
                 MeasureColumn::Uniques(values) => {
                     numbers.visitors.merge(values.get(row).unwrap_or(&Unique::Empty));
                     0

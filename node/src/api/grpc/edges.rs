@@ -1,82 +1,90 @@
-//! `Edges`: passes hashes from each edge to the others.
+//! `Edges`: tells edges their sites, the salts of these, and each other.
 
-mod log;
+mod roster;
 
 use super::{Inner, Services};
-use log::HashLog;
+use parking_lot::Mutex;
+use roster::Roster;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
 use tidemark_proto::v1::edges_client::EdgesClient;
-use tidemark_proto::{MAX_MESSAGE_BYTES, v1};
+use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::Scope;
 use tidemark_server::net::link::Link;
-use tokio::sync::watch;
+use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use tonic::{Request, Response, Status};
 
-const LONGEST_POLL: Duration = Duration::from_secs(10);
+const FORGET_EVERY: Duration = Duration::from_secs(5);
+const MAX_TEXT_BYTES: usize = 256;
 
 pub(crate) struct EdgeService {
     node: Arc<Inner>,
-    log: watch::Sender<HashLog>,
+    roster: Arc<Mutex<Roster>>,
 }
 
 impl Services {
     pub(crate) fn edges(&self) -> EdgeService {
-        let name = format!("{} {}", self.0.id, self.0.clock.now().as_unix_ms());
-        EdgeService { node: Arc::clone(&self.0), log: watch::Sender::new(HashLog::new(name)) }
+        let node = Arc::clone(&self.0);
+        let roster = Arc::new(Mutex::new(Roster::new(node.clock.now())));
+        let clock = Arc::clone(&node.clock);
+        let aging = Arc::clone(&roster);
+        tokio::spawn(node.shutdown.clone().run_until_cancelled_owned(async move {
+            loop {
+                tokio::time::sleep(FORGET_EVERY).await;
+                aging.lock().forget_old(clock.now());
+            }
+        }));
+        EdgeService { node, roster }
     }
 }
 
 impl EdgeService {
-    /// Returns a client of the node that keeps the log; `None` if this one does.
-    fn keeper(&self, is_forwarded: bool) -> Option<EdgesClient<Link>> {
+    /// Returns a client of the node that keeps the roster; `None` if this one does.
+    fn keeper(&self) -> Option<EdgesClient<Link>> {
         let routing = Arc::clone(&self.node.router.routing.borrow());
         let keeper = routing.placement.writers(self.node.rules.shards.shard(0)?).next()?;
-        if is_forwarded || keeper.id == self.node.id {
-            return None;
-        }
-        Some(self.node.peers.edges_client(keeper).ok()?.max_decoding_message_size(MAX_MESSAGE_BYTES))
+        let client = self.node.peers.edges_client(keeper).ok().filter(|_| keeper.id != self.node.id)?;
+        Some(client.max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES))
     }
 
-    /// Waits for hashes, unless the log is new to the edge. Meanwhile it moves the request past those of its own edge.
-    async fn next_hashes(&self, request: &mut v1::PollRequest) -> Result<v1::PollReply, Status> {
-        if let Some(mut keeper) = self.keeper(request.is_forwarded) {
-            let forwarded = v1::PollRequest { is_forwarded: true, ..request.clone() };
-            return Ok(keeper.poll(forwarded).await?.into_inner());
+    /// Returns the address at which others reach an edge that listens on all interfaces.
+    fn reachable(&self, listen: &str, connected: Option<IpAddr>) -> Option<String> {
+        let listen = listen.parse::<SocketAddr>().ok().filter(|listen| listen.ip().is_unspecified())?;
+        let connected = connected?.to_canonical();
+        if !connected.is_loopback() {
+            return Some(SocketAddr::new(connected, listen.port()).to_string());
         }
-        let mut log = self.log.subscribe();
-        loop {
-            let reply = log.borrow_and_update().read(request);
-            if !reply.sites.is_empty() || reply.log != request.log {
-                return Ok(reply);
+        let view = self.node.view.borrow();
+        let (host, _) = view.nodes().find(|node| node.id == self.node.id)?.address.rsplit_once(':')?;
+        Some(format!("{host}:{}", listen.port()))
+    }
+
+    fn agree(&self, mut request: v1::CheckInRequest) -> Result<v1::CheckInReply, Status> {
+        let settings = self.node.settings.known().map(|known| known.settings);
+        let calendars = settings.as_ref().filter(|_| !request.sites.is_empty());
+        let calendars = calendars.map(|settings| settings.calendars(&self.node.calendars));
+        if let Some(calendars) = &calendars {
+            for site in &mut request.sites {
+                site.timezone = calendars.of(&site.site).timezone.name().to_owned();
             }
-            request.position = reply.position;
-            _ = log.changed().await;
         }
+        let mut reply = self.roster.lock().check_in(request, self.node.clock.now())?;
+        for site in reply.sites.iter_mut().filter(|_| calendars.is_none()) {
+            site.timezone.clear();
+        }
+        // An owner may have changed a time zone.
+        if reply.version != 0 {
+            reply.version += settings.map_or(0, |settings| settings.version.number + 1);
+        }
+        Ok(reply)
     }
 }
 
 #[tonic::async_trait]
 impl v1::edges_server::Edges for EdgeService {
-    async fn publish(
-        &self,
-        request: Request<v1::PublishRequest>,
-    ) -> Result<Response<v1::PublishReply>, Status> {
-        let caller = Caller::of(request.extensions());
-        let mut request = request.into_inner();
-        request.sites.retain(|hashes| caller.may(Scope::Ingest, &hashes.site).is_ok());
-        let evictions = std::mem::take(&mut request.evictions);
-        if let Some(mut keeper) = self.keeper(request.is_forwarded) {
-            keeper.publish(v1::PublishRequest { is_forwarded: true, ..request }).await?;
-        } else {
-            self.log.send_modify(|log| log.append(request));
-        }
-        // After a failure, the edge reports them again.
-        self.node.metrics.evictions_at_edges.add(evictions.into());
-        Ok(Response::new(v1::PublishReply {}))
-    }
-
     async fn list_sites(
         &self,
         request: Request<v1::EdgeSitesRequest>,
@@ -88,24 +96,36 @@ impl v1::edges_server::Edges for EdgeService {
         Ok(Response::new(v1::EdgeSitesReply { sites }))
     }
 
-    async fn poll(&self, request: Request<v1::PollRequest>) -> Result<Response<v1::PollReply>, Status> {
+    async fn check_in(
+        &self,
+        request: Request<v1::CheckInRequest>,
+    ) -> Result<Response<v1::CheckInReply>, Status> {
         let caller = Caller::of(request.extensions());
+        let connected = request.extensions().get::<PeerInfo>().map(|peer| peer.address.ip());
         let mut request = request.into_inner();
-        request.sites.retain(|site| caller.may(Scope::Ingest, site).is_ok());
-        if request.sites.is_empty() {
-            return Err(Status::permission_denied("the token permits none of these sites"));
+        let texts = request.contact.iter().map(|contact| contact.address.len() + contact.path.len());
+        if request.secret.len() + texts.sum::<usize>() > MAX_TEXT_BYTES {
+            return Err(Status::invalid_argument(format!(
+                "secret and contact have over {MAX_TEXT_BYTES} bytes"
+            )));
         }
-        let mut routing = self.node.router.routing.clone();
-        routing.mark_unchanged();
-        // The keeper answers before the node that has forwarded the call gives up.
-        let wait = if request.is_forwarded { LONGEST_POLL / 2 } else { LONGEST_POLL };
-        tokio::select! {
-            biased;
-            () = self.node.shutdown.cancelled() => return Err(Status::unavailable("the node is stopping")),
-            reply = self.next_hashes(&mut request) => return reply.map(Response::new),
-            Ok(()) = routing.changed() => {}
-            () = tokio::time::sleep(wait) => {}
+        // A slice of the request would keep all of it in memory.
+        request.secret = request.secret.to_vec().into();
+        request.sites.retain(|site| {
+            site.site.len() <= MAX_SITE_BYTES && caller.may(Scope::Ingest, &site.site).is_ok()
+        });
+        if let Some(contact) = request.contact.as_mut().filter(|_| !request.is_forwarded)
+            && let Some(address) = self.reachable(&contact.address, connected)
+        {
+            contact.address = address;
         }
-        Ok(Response::new(v1::PollReply { sites: Vec::new(), log: request.log, position: request.position }))
+        let evictions = std::mem::take(&mut request.evictions);
+        let reply = match self.keeper().filter(|_| !request.is_forwarded) {
+            Some(mut keeper) => keeper.check_in(v1::CheckInRequest { is_forwarded: true, ..request }).await?,
+            None => Response::new(self.agree(request)?),
+        };
+        // After a failure, the edge reports them again.
+        self.node.metrics.evictions_at_edges.add(evictions.into());
+        Ok(Response::new(reply.into_inner()))
     }
 }

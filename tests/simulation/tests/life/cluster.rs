@@ -6,6 +6,7 @@ use crate::dice::Dice;
 use crate::members::{self, NodeHandle, NodeStatus, PORT, Place};
 use crate::schedule::Shape;
 use crate::settings::{NodeSettings, SharedSettings};
+use crate::traffic::SITES;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, mpsc};
 use tidemark_history::store::faults::{Action, FaultyStore};
@@ -131,7 +132,7 @@ impl Cluster {
         nodes.chain([self.regions[region].coordinator.host]).collect()
     }
 
-    fn place(&self, region: usize) -> Place {
+    pub(crate) fn place(&self, region: usize) -> Place {
         let mut nodes = vec![Vec::new(); self.regions.len()];
         for node in &self.nodes {
             nodes[node.region].push(node.machine.ip.clone());
@@ -203,7 +204,7 @@ impl Cluster {
         self.note("  start the edge".to_owned());
         let place = self.place(0);
         self.world.kill(self.edge.host);
-        self.world.start(self.edge.host, |host| members::edge(host, place));
+        self.world.start(self.edge.host, |host| members::edge(host, place, SITES.to_vec()));
     }
 
     pub(crate) fn wait(&mut self, time: i64) {
@@ -292,7 +293,7 @@ impl Cluster {
     }
 }
 
-fn add_machine(world: &mut World, name: &str) -> Machine {
+pub(crate) fn add_machine(world: &mut World, name: &str) -> Machine {
     let ip = format!("10.0.0.{}", world.hosts().count() + 1);
     let host = world.add_host(name);
     world.set_disk(host, DiskFaults { takes: duration(TICK)..duration(TICK), ..DiskFaults::default() });

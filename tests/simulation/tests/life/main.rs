@@ -17,6 +17,7 @@ mod measures;
 mod members;
 mod model;
 mod question;
+mod readers;
 mod schedule;
 mod sending;
 mod settings;

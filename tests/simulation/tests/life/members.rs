@@ -1,8 +1,8 @@
 //! Processes of the product on simulated hosts: nodes, coordinators and the edge.
 
 use crate::calendar::{HOUR, SECOND, duration};
+use crate::dice::Dice;
 use crate::settings::{NodeSettings, SharedSettings, calendars, keep_params, shards};
-use crate::traffic::SITES;
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use std::sync::Arc;
@@ -191,16 +191,17 @@ pub(crate) async fn coordinator(host: HostContext, place: Place) {
     Coordinator::start(config, parts, CancellationToken::new()).await.unwrap().stopped().await;
 }
 
-pub(crate) async fn edge(host: HostContext, place: Place) {
+pub(crate) async fn edge(host: HostContext, place: Place, sites: Vec<&'static str>) {
     let mut regions = place.nodes.iter().map(|nodes| nodes.iter().map(|node| url(node)).collect::<Vec<_>>());
     let nearest = regions.next().unwrap();
     let config = EdgeConfig {
         spool: host.folder().join("spool"),
         other_regions: regions.collect(),
         keep_params: keep_params(place.shared.keeps_page),
-        ..EdgeConfig::new(nearest, Sites::parse(SITES).unwrap())
+        ..EdgeConfig::new(nearest, Sites::parse(sites).unwrap())
     };
     let mut registry = Registry::default();
+    let dice = Mutex::new(Dice::new(host.seed()));
     let parts = EdgeParts {
         access: Access::OPEN,
         tls: None,
@@ -208,8 +209,8 @@ pub(crate) async fn edge(host: HostContext, place: Place) {
         port: host.port(PORT),
         connect: host.connect(),
         producer: ProducerId::from_u128(host.seed().into()),
-        entropy: Arc::new(|bytes| {
-            bytes.fill(7);
+        entropy: Arc::new(move |bytes| {
+            bytes.fill_with(|| dice.lock().seed() as u8);
             Ok(())
         }),
         geo: None,

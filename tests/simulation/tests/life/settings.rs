@@ -2,6 +2,7 @@
 
 use crate::calendar::{DAY, HOUR, SECOND, ZONES, duration};
 use crate::dice::Dice;
+use crate::readers;
 use crate::schedule::Shape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +30,9 @@ const MEASURES: [&str; 11] = [
     "continued_visits=count(share)",
     "continued_views=count(engage)",
 ];
+
+/// Stands for the time zones of [`readers::SITES`].
+pub(crate) const ZONES_BY_SITE: &str = "by site";
 
 pub(crate) fn shards() -> ShardCount {
     ShardCount::new(4).unwrap()
@@ -113,6 +117,8 @@ pub(crate) struct SharedSettings {
     pub(crate) keeps_page: bool,
     /// True if the schema has a further dimension and measure.
     pub(crate) has_wider_schema: bool,
+    /// True if it is the default one instead.
+    pub(crate) has_default_schema: bool,
     /// True if months have no hashes of visitors.
     pub(crate) is_anonymous: bool,
     /// Zone of queries that name none.
@@ -124,6 +130,7 @@ impl SharedSettings {
         Self {
             keeps_page: dice.one_in(2),
             has_wider_schema: dice.one_in(2),
+            has_default_schema: false,
             is_anonymous: dice.one_in(4),
             zone: dice.pick(&ZONES),
         }
@@ -136,6 +143,9 @@ impl SharedSettings {
     }
 
     pub(crate) fn schema(&self) -> Arc<Schema> {
+        if self.has_default_schema {
+            return Arc::default();
+        }
         let dimensions = DIMENSIONS.into_iter().chain(self.has_wider_schema.then_some("plan"));
         let measures = MEASURES.into_iter().chain(self.has_wider_schema.then_some("orders=count(order)"));
         let measures = measures.map(|measure| measure.parse().unwrap());
@@ -153,5 +163,11 @@ pub(crate) fn keep_params(keeps_page: bool) -> KeepParams {
 }
 
 pub(crate) fn calendars(zone: &str) -> SiteCalendars {
+    if zone == ZONES_BY_SITE {
+        return SiteCalendars::new(
+            readers::SITES.map(|(site, zone)| (site.to_owned(), zone.parse().unwrap())),
+            [],
+        );
+    }
     SiteCalendars::new([("*".to_owned(), zone.parse().unwrap())], [])
 }

@@ -15,9 +15,19 @@ pub fn salt_of_key(key: &str) -> Salt {
     keyed(key.as_bytes(), &[b"tidemark visitors"])
 }
 
-/// Returns the salt of a key for one day, counted from the Unix epoch.
+/// Returns the salt of a key for one local date, in days since 1970.
 pub fn salt_of_day(key: &str, day: i64) -> Salt {
     keyed(key.as_bytes(), &[b"tidemark day", &day.to_be_bytes()])
+}
+
+/// Returns the id of the edge that has a secret.
+pub fn edge_id(secret: &[u8]) -> u64 {
+    hash_of(&keyed(secret, &[b"tidemark edge"]), "", &[], &[])
+}
+
+/// Returns the key with which one edge calls the edge that has a secret. Only nodes and the called edge can make it.
+pub fn key_for_caller(secret: &[u8], caller: u64) -> Salt {
+    keyed(secret, &[b"tidemark caller", &caller.to_be_bytes()])
 }
 
 /// Parses an address with or without brackets and a port. An IPv4 address that is mapped to IPv6 becomes an IPv4 address.

@@ -33,9 +33,11 @@ mod pack;
 mod packed_reader;
 mod page;
 mod reader;
+mod saved;
 mod visit;
 
 use crate::cluster::quota::fair_tables::FairTable;
+use crate::data::calendar::Timezone;
 use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, visitor_hash};
 use crate::data::frames::dictionary::mix;
 use bytes::Bytes;
@@ -46,6 +48,7 @@ pub use pack::{Packer, Unpacker};
 use packed_reader::PackedReader;
 pub use page::{Link, LinkPlace, Page};
 use reader::Reader;
+pub use saved::SavedVisit;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -146,6 +149,8 @@ pub struct Clues {
 pub struct PlacedPost {
     /// Time at which the post arrived.
     pub now_ms: i64,
+    /// Time zone of its site.
+    pub timezone: Timezone,
     /// Marks for earlier views. They count like any event.
     pub marks: Vec<v1::Event>,
     /// Changes in their order.
@@ -155,8 +160,8 @@ pub struct PlacedPost {
 /// Change of a visit, which can be [undone](VisitTracker::undo) if its event is not accepted.
 #[derive(Debug)]
 pub struct VisitChange {
-    visitor: u64,
-    change: u64,
+    /// State after the event.
+    pub after: SavedVisit,
     /// State before the event; `None` if the event started the only visit of the visitor.
     before: Option<PackedReader>,
 }
@@ -275,10 +280,13 @@ impl VisitTracker {
         let group = self.latest_group(now_ms);
         let current = self.readers.get_mut(&key);
         let mut reader = next(current.as_deref())?;
+        reader.version =
+            current.as_ref().map_or(now_ms, |current| now_ms.max(current.version.saturating_add(1)));
         self.changes += 1;
         reader.change = self.changes;
         reader.group = group;
         let bytes = reader.bytes();
+        let after = SavedVisit { key, reader: reader.clone() };
         let before = match current {
             Some(current) => Some(std::mem::replace(current, reader)),
             None => self.readers.insert(key, reader),
@@ -289,34 +297,28 @@ impl VisitTracker {
             let has_joined = before.as_ref().is_none_or(|before| before.group != group);
             latest.bytes += if has_joined { bytes } else { bytes.saturating_sub(bytes_before) };
         }
-        Some(VisitChange { visitor: key, change: self.changes, before })
+        Some(VisitChange { after, before })
     }
 
-    /// Writes all visits, for the next process.
-    pub fn save(&self, out: &mut Packer) {
-        out.number(self.readers.len() as u64);
-        for (key, reader) in &self.readers {
-            out.number(*key);
-            reader.save(out);
-        }
+    /// Returns true if a visitor of a site has a visit that an event at this time would continue.
+    pub fn is_running(&self, site: &str, visitor: u64, time_ms: i64) -> bool {
+        self.readers
+            .get(&site_key(site.as_bytes(), visitor))
+            .is_some_and(|reader| reader.lasts_until(time_ms))
     }
 
-    /// Adds the visits that were saved at this time. Returns `None` if the input is malformed.
-    pub fn restore(&mut self, input: &mut Unpacker<'_>, saved_ms: i64) -> Option<()> {
-        for _ in 0..input.number()? {
-            let key = input.number()?;
-            let saved = PackedReader::restore(input)?;
-            self.replace(key, saved_ms, |_| Some(saved));
-        }
-        Some(())
+    /// Lets the visit of a visitor go on under another hash.
+    pub fn rename(&mut self, site: &str, from: u64, to: u64, now_ms: i64) {
+        let [from, to] = [from, to].map(|visitor| site_key(site.as_bytes(), visitor));
+        self.copy_if_later(from, to, &mut PlacedPost { now_ms, ..PlacedPost::default() });
     }
 
     /// Undoes changes, the latest first. A visit that has changed again stays as it is.
     pub fn undo(&mut self, changes: Vec<VisitChange>) {
-        for VisitChange { visitor, change, before } in changes.into_iter().rev() {
-            let Entry::Occupied(mut entry) = self.readers.entry(visitor) else { continue };
+        for VisitChange { after, before } in changes.into_iter().rev() {
+            let Entry::Occupied(mut entry) = self.readers.entry(after.key) else { continue };
             let visit = entry.get_mut();
-            if visit.change != change {
+            if visit.change != after.reader.change {
                 continue;
             }
             self.bytes -= visit.bytes();
@@ -437,7 +439,11 @@ fn visitor_key(event: &v1::Event) -> Option<u64> {
 }
 
 fn key_in_site(event: &v1::Event, hash: u64) -> u64 {
-    mix(xxh3_64(&event.site)) ^ hash
+    site_key(&event.site, hash)
+}
+
+fn site_key(site: &[u8], hash: u64) -> u64 {
+    mix(xxh3_64(site)) ^ hash
 }
 
 fn value(name: &'static str, value: i64) -> ValuesEntry {

@@ -16,7 +16,9 @@ use super::{
     Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable,
     key_in_site, visitor_key,
 };
+use crate::data::calendar::Timezone;
 use crate::data::frames::dictionary::mix;
+use crate::data::time::EventTime;
 use bytes::Bytes;
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -63,7 +65,7 @@ impl CarriedVisit {
     }
 
     /// Gives the visit and its visitor to an event that a server posts. Returns false if the visit is too old.
-    pub fn credit(&self, event: &mut v1::Event) -> bool {
+    pub fn credit(&self, event: &mut v1::Event, timezone: &Timezone) -> bool {
         if event.time_ms.saturating_sub(self.visitor_ms) > RECENT_MS {
             return false;
         }
@@ -73,9 +75,12 @@ impl CarriedVisit {
         self.label_recent(event);
         if event.visitor_hash != 0 && self.visitor != 0 {
             // No hash outlasts its day, but two buyers stay two.
-            let day = (event.time_ms / DAY_MS) as u64;
-            event.visitor_hash =
-                if self.keeps_visitor(event.time_ms) { self.visitor } else { mix(self.visitor ^ day) };
+            let day = timezone.date(EventTime::from_unix_ms(event.time_ms)) as u64;
+            event.visitor_hash = if self.keeps_visitor(event.time_ms, timezone) {
+                self.visitor
+            } else {
+                mix(self.visitor ^ day)
+            };
         }
         true
     }
@@ -128,8 +133,9 @@ impl CarriedVisit {
         Some(state)
     }
 
-    fn keeps_visitor(&self, time_ms: i64) -> bool {
-        self.visitor != 0 && time_ms.saturating_sub(LONGEST_STAY_MS) / DAY_MS <= self.visitor_ms / DAY_MS
+    fn keeps_visitor(&self, time_ms: i64, timezone: &Timezone) -> bool {
+        let date = |ms| timezone.date(EventTime::from_unix_ms(ms));
+        self.visitor != 0 && date(time_ms.saturating_sub(LONGEST_STAY_MS)) <= date(self.visitor_ms)
     }
 
     fn recent_story_at(&self, time_ms: i64) -> Bytes {
@@ -237,7 +243,7 @@ impl VisitTracker {
             post.changes.extend(change);
             self.share_with_address(key, event, post);
         }
-        if !state.keeps_visitor(post.now_ms) {
+        if !state.keeps_visitor(post.now_ms, &post.timezone) {
             state.visitor = if session.is_relayed { 0 } else { event.visitor_hash };
             state.visitor_ms = post.now_ms;
         } else if event.visitor_hash != 0 {

@@ -25,7 +25,8 @@ pub struct Packer {
 }
 
 impl Packer {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    /// Starts with room for some bytes.
+    pub fn with_capacity(bytes: usize) -> Self {
         Self { out: Vec::with_capacity(bytes), texts: SmallVec::new() }
     }
 
@@ -69,6 +70,11 @@ impl Packer {
                 self.texts.push(self.out.len() - text.len()..self.out.len());
             }
         }
+    }
+
+    /// Returns the fields that are written so far.
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.out
     }
 
     /// Returns the written fields.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 
 /// Memory of a reader in a hash map, and the overhead of both buffers.
-const READER_BYTES: usize = 272;
+const READER_BYTES: usize = 288;
 const USUAL_STOP_BYTES: usize = 256;
 
 /// A clone shares the buffers.
@@ -31,6 +31,8 @@ pub(super) struct PackedReader {
     /// Number of the change that made this state.
     pub(super) change: u64,
     pub(super) group: u64,
+    /// Time of that change, but always later than the one before. It orders the states that different processes have of a reader.
+    pub(super) version: i64,
 }
 
 /// Fields of a stop that can be read without its texts.

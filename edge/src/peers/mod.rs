@@ -1,0 +1,251 @@
+//! The edges of a cluster act as one: each site has an owner among them, which places all of its posts.
+//!
+//! An edge that gets a post checks its origin and its rates, and passes it to the owner. So whoever a post names, by address, by name or by an
+//! order, it meets all earlier ones. Rendezvous hashing ranks the edges of a site. The first two keep each other's [memory](crate::readers), so
+//! the second one goes on where the first one has stopped.
+//!
+//! Nodes only introduce edges to each other (`check_in`). The edges call each other directly (`peer`), and so stay one while nodes are away.
+//!
+//! Invariants:
+//! * A post is passed on once. An edge places each post that another one hands it.
+//! * An edge that starts owns nothing until the others have sent it their memory.
+
+pub(crate) mod check_in;
+pub(crate) mod message;
+mod peer;
+
+pub(crate) use peer::Peer;
+
+use crate::known_sites::KnownSites;
+use crate::metrics::EdgeMetrics;
+use crate::readers::ReaderMemory;
+use bytes::Bytes;
+use futures::future::join_all;
+use message::{Call, Standing};
+use parking_lot::RwLock;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+use tidemark_model::data::web::canonical::site_name;
+use tidemark_model::data::web::visitor::{Salt, edge_id, key_for_caller};
+use tidemark_proto::v1;
+use tidemark_server::net::link::Connect;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Longest wait of a starting edge for nodes and other edges, before it takes posts at all.
+const INTRODUCTION: Duration = Duration::from_secs(3);
+/// Longest wait for the memory of other edges, before it owns sites.
+const CATCH_UP: Duration = Duration::from_secs(30);
+/// Age from which a call is not acted on. Its sender may have given up on this edge, and placed the posts elsewhere.
+const STALE_AFTER: Duration = Duration::from_secs(2);
+const LAST_CHANGES: Duration = Duration::from_secs(1);
+
+pub(crate) struct PeersParts {
+    pub(crate) memory: Arc<ReaderMemory>,
+    pub(crate) sites: KnownSites,
+    pub(crate) connect: Arc<dyn Connect>,
+    pub(crate) metrics: EdgeMetrics,
+    /// Random number of this process.
+    pub(crate) run: u64,
+    pub(crate) contact: v1::EdgeContact,
+    /// Time for which posts for one edge are gathered.
+    pub(crate) gather: Duration,
+}
+
+pub(crate) struct Peers {
+    parts: PeersParts,
+    started: Instant,
+    roster: RwLock<Roster>,
+    has_room: AtomicBool,
+    has_caught_up: AtomicBool,
+    /// True after the first attempt to check in.
+    is_introduced: watch::Sender<bool>,
+    /// Counts the changes that may rank edges differently.
+    changes: watch::Sender<u64>,
+    unreported_evictions: AtomicU64,
+    closed: CancellationToken,
+}
+
+#[derive(Default)]
+struct Roster {
+    secret: Bytes,
+    id: u64,
+    others: BTreeMap<u64, Arc<Peer>>,
+}
+
+impl Roster {
+    /// Returns the other edges of a site that answer, each with its weight.
+    fn of_site<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (u64, &'a Arc<Peer>)> {
+        let present =
+            self.others.values().filter(move |peer| peer.standing().is_some() && peer.has_site(name));
+        present.map(move |peer| (weight(name, peer.id), peer))
+    }
+}
+
+fn weight(site: &str, edge: u64) -> u64 {
+    xxh3_64_with_seed(site.as_bytes(), edge)
+}
+
+impl Peers {
+    pub(crate) fn new(parts: PeersParts) -> Arc<Self> {
+        Arc::new(Self {
+            parts,
+            started: Instant::now(),
+            roster: RwLock::default(),
+            has_room: AtomicBool::new(false),
+            has_caught_up: AtomicBool::new(false),
+            is_introduced: watch::Sender::new(false),
+            changes: watch::Sender::new(0),
+            unreported_evictions: AtomicU64::new(0),
+            closed: CancellationToken::new(),
+        })
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.roster.read().id
+    }
+
+    /// Returns the owner of a site; `None` if this edge is. Edges that cannot take posts come last.
+    pub(crate) fn owner(&self, site: &str) -> Option<Arc<Peer>> {
+        let roster = self.roster.read();
+        if roster.others.is_empty() {
+            return None;
+        }
+        let name = site_name(site);
+        let ranked = roster.of_site(&name).map(|(weight, peer)| ((peer.takes_posts(), weight), peer));
+        let (rank, first) = ranked.max_by_key(|&(rank, _)| rank)?;
+        (rank > (self.takes_posts(), weight(&name, roster.id))).then(|| Arc::clone(first))
+    }
+
+    /// Returns the other edges among the first two of a site.
+    fn keepers(&self, site: &str) -> Vec<Arc<Peer>> {
+        let roster = self.roster.read();
+        let name = site_name(site);
+        let others = roster.of_site(&name).map(|(weight, peer)| (weight, Some(peer)));
+        let mut ranked: Vec<_> = others.chain([(weight(&name, roster.id), None)]).collect();
+        ranked.sort_unstable_by_key(|&(weight, _)| Reverse(weight));
+        ranked.into_iter().take(2).filter_map(|(_, peer)| peer.cloned()).collect()
+    }
+
+    /// Queues changes for the edges that keep the memory of their sites.
+    pub(crate) fn share(&self, by_site: &[(&str, &[u8])]) {
+        if self.roster.read().others.is_empty() {
+            return;
+        }
+        for of_site in by_site.chunk_by(|a, b| a.0 == b.0) {
+            for keeper in self.keepers(of_site[0].0) {
+                keeper.queue_changes(of_site.iter().map(|&(_, changes)| changes));
+            }
+        }
+    }
+
+    fn takes_posts(&self) -> bool {
+        self.has_room.load(Relaxed) && self.has_caught_up.load(Relaxed)
+    }
+
+    pub(crate) fn set_has_room(&self, has_room: bool) {
+        if self.has_room.swap(has_room, Relaxed) != has_room {
+            self.note_change();
+        }
+    }
+
+    fn note_change(&self) {
+        self.changes.send_modify(|changes| *changes += 1);
+    }
+
+    /// Queues evictions for a node, because coordinators judge the cluster without knowing its edges.
+    pub(crate) fn report_evictions(&self, evictions: u64) {
+        self.unreported_evictions.fetch_add(evictions, Relaxed);
+    }
+
+    /// Waits until the edge has its salts, and knows which other edges answer. Then it catches up in the background.
+    pub(crate) async fn until_introduced(self: &Arc<Self>) {
+        let introduction = async {
+            _ = self.is_introduced.subscribe().wait_for(|&is_introduced| is_introduced).await;
+            self.until_all(Peer::was_called).await;
+        };
+        _ = timeout(INTRODUCTION, introduction).await;
+        let peers = Arc::clone(self);
+        let catch_up = async move {
+            _ = timeout(
+                CATCH_UP,
+                peers.until_all(|peer| peer.has_sent_memory() || peer.standing().is_none()),
+            )
+            .await;
+            peers.has_caught_up.store(true, Relaxed);
+            peers.note_change();
+        };
+        tokio::spawn(self.closed.clone().run_until_cancelled_owned(catch_up));
+    }
+
+    async fn until_all(&self, is_done: impl Fn(&Peer) -> bool) {
+        _ = self.changes.subscribe().wait_for(|_| self.all().iter().all(|peer| is_done(peer))).await;
+    }
+
+    fn all(&self) -> Vec<Arc<Peer>> {
+        self.roster.read().others.values().cloned().collect()
+    }
+
+    /// Returns the key of an edge's calls to this one.
+    pub(crate) fn key_for(&self, caller: u64) -> Salt {
+        key_for_caller(&self.roster.read().secret, caller)
+    }
+
+    pub(crate) fn standing(&self) -> Standing {
+        let clock_ms = self.started.elapsed().as_millis() as u64;
+        Standing { run: self.parts.run, clock_ms, takes_posts: self.takes_posts() }
+    }
+
+    /// Notes what a call says of its sender. Returns false if it is too old for its posts to count.
+    pub(crate) fn note_call(&self, caller: u64, call: &Call<'_>) -> bool {
+        let own = self.standing();
+        let seen = call.last_seen.filter(|seen| seen.run == own.run);
+        let peer = self.roster.read().others.get(&caller).cloned();
+        if peer.is_some_and(|peer| peer.note_call(call.caller, call.has_sent_memory && seen.is_some())) {
+            self.note_change();
+        }
+        seen.is_some_and(|seen| {
+            Duration::from_millis(own.clock_ms.saturating_sub(seen.clock_ms)) < STALE_AFTER
+        })
+    }
+
+    fn set_secret(&self, secret: Bytes) {
+        // The keys for other edges belong to the former id.
+        *self.roster.write() = Roster { id: edge_id(&secret), secret, others: BTreeMap::new() };
+    }
+
+    /// Follows the edges that a node names. One that it does not name stays while it answers: the node may have just started.
+    fn set_others(self: &Arc<Self>, named: &[v1::OtherEdge]) {
+        let mut others = BTreeMap::new();
+        let mut before = self.roster.read().others.clone();
+        for described in named {
+            let known = before.remove(&described.id).filter(|peer| peer.update(described));
+            if described
+                .contact
+                .as_ref()
+                .is_some_and(|contact| contact.settings != self.parts.contact.settings)
+            {
+                let remedy = "give both the same --visitor, --visitor-key, --places, --keep-params, --ignore-addresses and --also-to";
+                tracing::warn!(edge = ?described.contact.as_ref().map(|contact| &contact.address), remedy, "another edge of a site has other settings: it counts its readers apart");
+            } else if let Some(peer) = known.or_else(|| Peer::start(self, described)) {
+                others.insert(described.id, peer);
+            }
+        }
+        others.extend(before.into_iter().filter(|(_, peer)| peer.standing().is_some()));
+        self.roster.write().others = others;
+        self.note_change();
+    }
+
+    /// Sends the last changes, and ends all calls.
+    pub(crate) async fn close(&self) {
+        self.set_has_room(false);
+        let all = self.all();
+        _ = timeout(LAST_CHANGES, join_all(all.iter().map(|peer| peer.until_changes_are_sent()))).await;
+        self.closed.cancel();
+    }
+}

@@ -1,0 +1,366 @@
+//! Calls to one other edge.
+//!
+//! One task sends changes, one call at a time. It calls twice a second at least, and so learns if the edge is there. Another task gathers posts,
+//! and has several calls open, because each waits for a batch of the other edge.
+
+use super::message::{self, Call, Outcome, Reply, Standing};
+use super::{Peers, STALE_AFTER};
+use crate::readers::Changes;
+use axum::body::Body;
+use axum::http::Request;
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_model::data::web::visitor::Salt;
+use tidemark_proto::v1;
+use tidemark_server::net::link::Link;
+use tidemark_server::work;
+use tokio::sync::{Notify, mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tower::ServiceExt as _;
+
+const CALL_EVERY: Duration = Duration::from_millis(500);
+/// Longer than the other edge waits for its disk.
+const POSTS_TIMEOUT: Duration = Duration::from_secs(8);
+/// Time for the last changes of a crashed edge to arrive, before its unanswered posts go to the next one.
+const AFTER_CRASH: Duration = Duration::from_millis(50);
+const CALL_BYTES: usize = 1 << 20;
+/// Beyond these unsent changes, the edge gets a new copy of the memory instead.
+const MAX_QUEUED_BYTES: usize = 32 << 20;
+
+/// Another edge. Its tasks end when it is dropped.
+pub(crate) struct Peer {
+    pub(super) id: u64,
+    connection: Arc<Connection>,
+    /// Bounded by the callers.
+    posts: mpsc::UnboundedSender<QueuedPost>,
+    _stop: DropGuard,
+}
+
+struct QueuedPost {
+    encoded: Bytes,
+    outcome: oneshot::Sender<Outcome>,
+}
+
+struct Connection {
+    contact: v1::EdgeContact,
+    key: Salt,
+    link: Link,
+    sites: RwLock<BTreeSet<String>>,
+    state: watch::Sender<PeerState>,
+    changes: Mutex<QueuedChanges>,
+    wake: Notify,
+}
+
+#[derive(Default)]
+struct PeerState {
+    /// `None` while the edge does not answer.
+    standing: Option<Standing>,
+    was_called: bool,
+    has_sent_memory: bool,
+    /// Counts the calls that have left no changes behind.
+    drained: u64,
+}
+
+#[derive(Default)]
+struct QueuedChanges {
+    bytes: Vec<u8>,
+    has_overflowed: bool,
+}
+
+impl Peer {
+    /// Returns `None` if the description is invalid.
+    pub(super) fn start(peers: &Arc<Peers>, described: &v1::OtherEdge) -> Option<Arc<Self>> {
+        let contact = described.contact.clone()?;
+        let connection = Arc::new(Connection {
+            link: peers.parts.connect.connect_anonymously(&contact.address, contact.has_tls).ok()?,
+            contact,
+            key: described.key[..].try_into().ok()?,
+            sites: RwLock::new(described.sites.iter().cloned().collect()),
+            state: watch::Sender::default(),
+            changes: Mutex::default(),
+            wake: Notify::new(),
+        });
+        let (posts, queued) = mpsc::unbounded_channel();
+        let stop: CancellationToken = peers.closed.child_token();
+        let changes = Arc::clone(&connection).send_changes(Arc::clone(peers), described.id);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(changes));
+        tokio::spawn(
+            stop.clone()
+                .run_until_cancelled_owned(Arc::clone(&connection).send_posts(Arc::clone(peers), queued)),
+        );
+        Some(Arc::new(Self { id: described.id, connection, posts, _stop: stop.drop_guard() }))
+    }
+
+    /// Takes the sites of a new description. Returns false if it needs another connection.
+    pub(super) fn update(&self, described: &v1::OtherEdge) -> bool {
+        *self.connection.sites.write() = described.sites.iter().cloned().collect();
+        described.contact.as_ref() == Some(&self.connection.contact)
+            && described.key[..] == self.connection.key
+    }
+
+    pub(super) fn describe(&self) -> v1::OtherEdge {
+        v1::OtherEdge {
+            id: self.id,
+            contact: Some(self.connection.contact.clone()),
+            key: self.connection.key.to_vec().into(),
+            sites: self.connection.sites.read().iter().cloned().collect(),
+        }
+    }
+
+    pub(super) fn has_site(&self, name: &str) -> bool {
+        self.connection.sites.read().contains(name)
+    }
+
+    pub(super) fn standing(&self) -> Option<Standing> {
+        self.connection.state.borrow().standing
+    }
+
+    pub(super) fn takes_posts(&self) -> bool {
+        self.standing().is_some_and(|standing| standing.takes_posts)
+    }
+
+    pub(super) fn was_called(&self) -> bool {
+        self.connection.state.borrow().was_called
+    }
+
+    pub(super) fn has_sent_memory(&self) -> bool {
+        self.connection.state.borrow().has_sent_memory
+    }
+
+    /// Notes a call from this edge. Returns true if it has news.
+    pub(super) fn note_call(&self, caller: Standing, has_sent_memory: bool) -> bool {
+        let known = self.standing().map(|known| (known.run, known.takes_posts));
+        if known != Some((caller.run, caller.takes_posts)) {
+            // Only a reply shows that calls in this direction arrive.
+            self.connection.wake.notify_one();
+        }
+        has_sent_memory
+            && self
+                .connection
+                .state
+                .send_if_modified(|state| !std::mem::replace(&mut state.has_sent_memory, true))
+    }
+
+    /// Passes on an encoded post. The channel closes if the edge has not answered.
+    pub(crate) fn pass(&self, encoded: Bytes) -> oneshot::Receiver<Outcome> {
+        let (outcome, receiver) = oneshot::channel();
+        _ = self.posts.send(QueuedPost { encoded, outcome });
+        receiver
+    }
+
+    pub(super) fn queue_changes<'a>(&self, changes: impl Iterator<Item = &'a [u8]>) {
+        let mut queued = self.connection.changes.lock();
+        for changes in changes {
+            queued.bytes.extend_from_slice(changes);
+        }
+        if queued.bytes.len() > MAX_QUEUED_BYTES {
+            *queued = QueuedChanges { bytes: Vec::new(), has_overflowed: true };
+        }
+        self.connection.wake.notify_one();
+    }
+
+    pub(super) async fn until_changes_are_sent(&self) {
+        let mut state = self.connection.state.subscribe();
+        let before = state.borrow().drained;
+        self.connection.wake.notify_one();
+        _ = state.wait_for(|state| state.standing.is_none() || state.drained > before).await;
+    }
+}
+
+/// Progress of the copy of this edge's memory.
+#[derive(Default)]
+struct MemoryCopy {
+    /// Run of the edge that gets it.
+    run: Option<u64>,
+    /// Sites that it has, or is getting.
+    copied: BTreeSet<String>,
+    waiting: Vec<String>,
+    pieces: Vec<Changes>,
+}
+
+impl MemoryCopy {
+    /// Follows the sites whose memory an edge should keep.
+    fn plan(&mut self, peers: &Peers, edge: u64) {
+        let sites = peers.parts.sites.get();
+        let kept = sites.names().filter(|site| peers.keepers(site).iter().any(|keeper| keeper.id == edge));
+        let kept: BTreeSet<String> = kept.map(str::to_owned).collect();
+        self.waiting.extend(kept.difference(&self.copied).cloned());
+        self.copied = kept;
+    }
+
+    /// Fills a call. Returns true if nothing is left.
+    async fn add_to(&mut self, changes: &mut Vec<u8>, peers: &Peers) -> bool {
+        while changes.len() < CALL_BYTES {
+            if let Some(piece) = self.pieces.pop() {
+                changes.extend_from_slice(piece.as_bytes());
+                continue;
+            }
+            let Some(site) = self.waiting.pop() else { return true };
+            let memory = Arc::clone(&peers.parts.memory);
+            self.pieces = work::run(move || memory.copy(&site)).await;
+            self.pieces.reverse();
+        }
+        false
+    }
+}
+
+impl Connection {
+    async fn send_changes(self: Arc<Self>, peers: Arc<Peers>, edge: u64) {
+        let mut roster_changes = peers.changes.subscribe();
+        let mut planned = None;
+        let mut copy = MemoryCopy::default();
+        loop {
+            let run = self.state.borrow().standing.map(|standing| standing.run);
+            let QueuedChanges { bytes: mut changes, has_overflowed } =
+                std::mem::take(&mut *self.changes.lock());
+            if has_overflowed || copy.run != run {
+                copy = MemoryCopy { run, ..MemoryCopy::default() };
+                planned = None;
+            }
+            let roster = *roster_changes.borrow_and_update();
+            if planned.replace(roster) != Some(roster) {
+                copy.plan(&peers, edge);
+            }
+            let has_sent_memory = copy.add_to(&mut changes, &peers).await && run.is_some();
+            let call = Call { has_sent_memory, changes: &changes, ..self.empty_call(&peers) };
+            let reply = timeout(STALE_AFTER, self.call(&peers, &call))
+                .await
+                .unwrap_or_else(|_| Err("it is silent".to_owned()));
+            let has_answered = reply.is_ok();
+            self.note_reply(&peers, reply.map(|reply| reply.standing));
+            if self.changes.lock().bytes.is_empty() {
+                self.state.send_modify(|state| state.drained += 1);
+            }
+            if !has_answered {
+                // An edge that this one cannot reach may call all the time.
+                sleep(CALL_EVERY / 10).await;
+            }
+            if has_sent_memory || !has_answered {
+                tokio::select! {
+                    biased;
+                    () = self.wake.notified() => {}
+                    _ = roster_changes.changed() => {}
+                    () = sleep(CALL_EVERY) => {}
+                }
+            }
+        }
+    }
+
+    async fn send_posts(self: Arc<Self>, peers: Arc<Peers>, mut queued: mpsc::UnboundedReceiver<QueuedPost>) {
+        let mut calls = JoinSet::new();
+        while let Some(first) = queued.recv().await {
+            if queued.is_empty() {
+                sleep(peers.parts.gather).await;
+            }
+            let mut posts = first.encoded.to_vec();
+            let mut waiting = vec![first.outcome];
+            while posts.len() < CALL_BYTES
+                && let Ok(next) = queued.try_recv()
+            {
+                posts.extend_from_slice(&next.encoded);
+                waiting.push(next.outcome);
+            }
+            calls.spawn(Arc::clone(&self).pass(Arc::clone(&peers), posts, waiting));
+            while calls.try_join_next().is_some() {}
+        }
+    }
+
+    async fn pass(
+        self: Arc<Self>,
+        peers: Arc<Peers>,
+        posts: Vec<u8>,
+        waiting: Vec<oneshot::Sender<Outcome>>,
+    ) {
+        let sent = Instant::now();
+        let mut state = self.state.subscribe();
+        if state.borrow().standing.is_none() {
+            return;
+        }
+        let call = Call { posts: &posts, ..self.empty_call(&peers) };
+        let given_up = async {
+            _ = timeout(POSTS_TIMEOUT, state.wait_for(|state| state.standing.is_none())).await;
+            // An edge that only stands still would act on the call until then.
+            sleep_until(sent + STALE_AFTER).await;
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = self.call(&peers, &call) => reply,
+            () = given_up => Err("it is silent".to_owned()),
+        };
+        match reply {
+            Ok(Reply { outcomes, .. }) if !outcomes.is_empty() => {
+                for (waiting, outcome) in waiting.into_iter().zip(outcomes) {
+                    _ = waiting.send(outcome);
+                }
+            }
+            Ok(Reply { standing, .. }) => self.note_reply(&peers, Ok(standing)),
+            Err(why) => {
+                self.note_reply(&peers, Err(why));
+                sleep(AFTER_CRASH).await;
+            }
+        }
+    }
+
+    fn empty_call(&self, peers: &Peers) -> Call<'static> {
+        let last_seen = self.state.borrow().standing;
+        Call { caller: peers.standing(), last_seen, has_sent_memory: false, changes: &[], posts: &[] }
+    }
+
+    async fn call(&self, peers: &Peers, call: &Call<'_>) -> Result<Reply, String> {
+        let nonce = peers.parts.memory.salts.draw().map_err(|error| error.to_string())?;
+        let request = message::seal(&self.key, message::CALL, nonce, call).and_then(|body| {
+            let (name, caller) = message::caller_header(peers.id(), &self.key)?;
+            let request =
+                Request::post(format!("{}{}", self.contact.path, message::PATH)).header(name, caller);
+            request.body(tonic::body::Body::new(Body::from(body))).ok()
+        });
+        let reply = self.link.clone().oneshot(request.ok_or("its path is invalid")?).await;
+        let (head, body) = reply.map_err(|error| cause(&error))?.into_parts();
+        if !head.status.is_success() {
+            return Err(format!(
+                "its address answers {}: it is another program, or another version",
+                head.status
+            ));
+        }
+        let body =
+            axum::body::to_bytes(Body::new(body), message::MAX_BYTES).await.map_err(|error| cause(&error))?;
+        let reply = message::open(&self.key, message::REPLY, &body)
+            .and_then(|plain| postcard::from_bytes(&plain).ok());
+        reply.ok_or_else(|| "its reply is unreadable".to_owned())
+    }
+
+    fn note_reply(&self, peers: &Peers, reply: Result<Standing, String>) {
+        let rank = |standing: Option<Standing>| standing.map(|standing| (standing.run, standing.takes_posts));
+        let standing = reply.as_ref().ok().copied();
+        let mut before = None;
+        let mut was_called = false;
+        self.state.send_modify(|state| {
+            before = std::mem::replace(&mut state.standing, standing);
+            was_called = std::mem::replace(&mut state.was_called, true);
+        });
+        let edge = &self.contact.address;
+        match reply {
+            Ok(_) if before.is_none() => tracing::info!(edge, "working with another edge"),
+            Err(why) if before.is_some() || !was_called => {
+                let remedy = "if it runs, let the edges reach each other at their --listen";
+                tracing::warn!(edge, why, remedy, "another edge is away");
+            }
+            _ => {}
+        }
+        if rank(before) != rank(standing) || !was_called {
+            peers.note_change();
+        }
+    }
+}
+
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    std::iter::successors(Some(error), |error| error.source())
+        .last()
+        .map(ToString::to_string)
+        .unwrap_or_default()
+}
