@@ -23,7 +23,7 @@ export interface Options extends Page {
   site?: string;
   /** Dimensions of all events. */
   dimensions?: Record<string, string>;
-  /** Query parameters that make a page, like `["page", "id"]`. Set them in `--keep-params` too. */
+  /** Query parameters whose change is a view, like `["page", "id"]`. Set them in `--keep-params` too. */
   params?: readonly string[];
   /** For apps whose routes follow `#`: `/#/cart` is the page `/cart`. */
   hash?: boolean;

@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { chromium } from "playwright-core";
-import { SITE, World, until } from "./world.mjs";
+import { AS_READER, SITE, World, until } from "./world.mjs";
 
 /** Headless Chromium would count as a bot. */
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
-const FLAGS = [`--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update"];
+const FLAGS = [AS_READER, `--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--disable-background-networking", "--disable-component-update"];
 
 let world;
 let browser;

@@ -7,10 +7,10 @@ import { after, before, test } from "node:test";
 import MatomoTracker from "matomo-tracker";
 import { chromium } from "playwright-core";
 import { Shop } from "./products.mjs";
-import { PATIENCE_MS, SITE, until } from "./world.mjs";
+import { AS_READER, PATIENCE_MS, SITE, until } from "./world.mjs";
 
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
-const FLAGS = [`--user-agent=${AGENT}`, `--host-resolver-rules=MAP ${SITE} 127.0.0.1`, "--no-sandbox", "--disable-gpu", "--no-first-run"];
+const FLAGS = [AS_READER, `--user-agent=${AGENT}`, `--host-resolver-rules=MAP ${SITE} 127.0.0.1`, "--no-sandbox", "--disable-gpu", "--no-first-run"];
 /** Views of the single-page navigation. */
 const VIEWS = Number(process.env.VIEWS ?? 20);
 /** Views in a bulk request of Matomo's library. */

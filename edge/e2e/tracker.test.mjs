@@ -8,11 +8,11 @@ import { once } from "node:events";
 import { after, before, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { chromium } from "playwright-core";
-import { PATIENCE_MS, SITE, World, until } from "./world.mjs";
+import { AS_READER, PATIENCE_MS, SITE, World, until } from "./world.mjs";
 
 /** Headless Chromium names itself in its user agent, and would count as a bot. Posts from closing pages do not use a context's user agent. */
 const AGENT = "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36";
-const FLAGS = [`--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
+const FLAGS = [AS_READER, `--user-agent=${AGENT}`, "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
 const CHROMIUM = process.env.CHROMIUM ?? "/usr/bin/chromium";
 
 let world;
@@ -157,6 +157,42 @@ test("routes after # are pages if the site says so, and a canonical link names i
     await counted("/canonical/story", 1);
     assert.equal((await world.rows("/canonical", ["views"]))[0][0], `${world.origin}/canonical/story`);
   });
+});
+
+test("a canonical link tells the parameters of all events of its page, unless it echoes the address", async () => {
+  const pages = { "?dish=pie&from=menu": "?dish=pie", "?dish=soup&x=1": "?dish=soup", "?token=abc&mine=1": "?token=abc&mine=1" };
+  for (const [query, link] of Object.entries(pages)) {
+    const head = `<!doctype html><title>A dish</title><link rel="canonical" href="/dish${link}">${world.tracker("/dish")}`;
+    world.ownPages.set(`/dish${query}`, `${head}<a id="next" href="/dish?dish=soup&x=1">next</a>`);
+  }
+  const rows = async (measure, ...by) => (await world.rows("/dish", [measure], ["url", ...by])).filter((row) => row.at(-1)).map((row) => row.join().replaceAll(world.origin, "")).sort();
+  await visiting(async (page) => {
+    await page.goto(`${world.origin}/dish?dish=pie&from=menu`);
+    await counted("/dish", 1);
+    await page.evaluate(() => tidemark("share"));
+    await page.click("#next");
+    await counted("/dish", 2);
+    await page.goto(`${world.origin}/dish?token=abc&mine=1`);
+    await counted("/dish", 3);
+    assert.deepEqual(await rows("views", "previous_url"), ["/dish,,1", "/dish?dish=pie,,1", "/dish?dish=soup,/dish?dish=pie,1"]);
+    for (const measure of ["shares", "link_clicks"]) assert.deepEqual(await until(measure, async () => (await rows(measure))[0]), "/dish?dish=pie,1");
+  });
+});
+
+test("a driven browser is a bot until it asks to be counted", async () => {
+  const driven = await chromium.launch({ executablePath: CHROMIUM, args: FLAGS.filter((flag) => flag !== AS_READER) });
+  try {
+    const page = await driven.newPage();
+    await page.goto(`${world.origin}/driven/a`);
+    await until("the request", () => world.sum("/driven", "requests"));
+    assert.deepEqual(await world.rows("/driven", ["requests", "views"], ["request", "browser"]), [["headless browser", "WebDriver", 1, 0]]);
+    await page.goto(`${world.origin}/driven/b#tidemark-count`);
+    await counted("/driven", 1);
+    await page.goto(`${world.origin}/driven/c`);
+    await counted("/driven", 2);
+  } finally {
+    await driven.close();
+  }
 });
 
 test("a last slash that a router drops makes no other page, and a canonical link names it after each navigation", async () => {

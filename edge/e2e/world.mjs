@@ -9,6 +9,8 @@ import { setTimeout as pause } from "node:timers/promises";
 
 /** Time limit for an expected result. */
 export const PATIENCE_MS = 30_000;
+/** Flag that keeps Chromium from setting `navigator.webdriver`, with which it would count as a bot. */
+export const AS_READER = "--disable-blink-features=AutomationControlled";
 /** The site of all tests. */
 export const SITE = "shop.example";
 

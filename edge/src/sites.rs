@@ -16,8 +16,8 @@ pub struct Sites {
     origins: BTreeMap<String, AllowedOrigins>,
     /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
     sandboxed: BTreeSet<String>,
-    /// The site that was the only one before owners added others. Posts that name no site go on counting for it.
-    default_site: Option<String>,
+    /// True while a site is removed. Its servers may still send events.
+    has_removed: bool,
 }
 
 /// Origins whose pages may send events of a site.
@@ -76,19 +76,16 @@ impl Sites {
                 }
             }
         }
-        let default_site = sites.keys().next().filter(|_| sites.len() == 1).cloned();
-        Ok(Self { origins: sites, sandboxed, default_site })
+        Ok(Self { origins: sites, sandboxed, has_removed: false })
     }
 
-    /// Returns these sites with the lines of those that owners have added, the oldest first. A site that is here already keeps its origins.
+    /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed site. A site that is here already keeps its origins.
     pub(crate) fn with_added(&self, lines: &str) -> Self {
         // A line that a later release has written must not cost the other sites their events.
         let valid = lines.lines().filter(|&line| Self::parse([line]).is_ok());
         let added = Self::parse(valid).unwrap_or_default();
         let mut all = self.clone();
-        if self.is_empty() {
-            all.default_site = Self::parse(lines.lines().take(1)).unwrap_or_default().default_site;
-        }
+        all.has_removed = lines.lines().any(str::is_empty);
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
         all
@@ -104,9 +101,9 @@ impl Sites {
         self.origins.keys().map(String::as_str)
     }
 
-    /// Returns the site of events that name none, unless the edge has begun with several.
-    pub(crate) fn default_site(&self) -> Option<&str> {
-        self.default_site.as_deref()
+    /// Returns the site of events that name none, if their sender can mean no other.
+    pub(crate) fn only_site(&self) -> Option<&str> {
+        self.names().next().filter(|_| self.origins.len() == 1 && !self.has_removed)
     }
 
     /// Returns the configured name of a site. `www.` and the spelling of letters beyond ASCII do not matter.
@@ -207,14 +204,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_further_site_does_not_change_the_site_of_events_without_a_page() {
-        for (fixed, expected) in
-            [("", Some("z.example")), ("m.example", Some("m.example")), ("m.example n.example", None)]
-        {
-            let fixed = Sites::parse(fixed.split_whitespace()).unwrap();
-            for added in ["z.example", "z.example\nz.example=https://shop.example\na.example"] {
-                assert_eq!(fixed.with_added(added).default_site(), expected, "{added}");
-            }
+    fn events_without_a_page_have_a_site_only_if_there_is_no_other() {
+        for (fixed, added, expected) in [
+            ("a.example", "", Some("a.example")),
+            ("", "a.example\na.example=https://shop.example", Some("a.example")),
+            ("a.example", "www.a.example", Some("a.example")),
+            ("a.example", "b.example", None),
+            ("a.example b.example", "", None),
+            ("", "a.example\nb.example", None),
+        ] {
+            let sites = Sites::parse(fixed.split_whitespace()).unwrap().with_added(added);
+            assert_eq!(sites.only_site(), expected, "{fixed} {added}");
         }
     }
 
@@ -222,7 +222,7 @@ mod tests {
     fn events_without_a_page_do_not_pass_from_a_removed_site_to_another() {
         for added in ["\nb.example", "\nb.example\nc.example"] {
             let sites = Sites::default().with_added(added);
-            assert_eq!((sites.default_site(), sites.known("b.example")), (None, Some("b.example")));
+            assert_eq!((sites.only_site(), sites.known("b.example")), (None, Some("b.example")));
         }
     }
 

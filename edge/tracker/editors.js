@@ -28,9 +28,15 @@ export function obeyDashboard(script) {
     return true;
   }
   if (command) {
-    save(IGNORE, command === "ignore" || undefined);
+    // A driven browser counts only with the value false. Others need nothing on the device.
+    save(IGNORE, command === "ignore" || (navigator.webdriver ? false : undefined));
     notify(load(IGNORE) ? "this browser is not counted." : "this browser is counted.");
   }
+}
+
+/** Returns true if a program drives the browser, and has not asked to be counted. */
+export function isDriven() {
+  return navigator.webdriver && load(IGNORE) !== false;
 }
 
 /** Returns true if the switch is set, or if WordPress shows the toolbar of a person who can write. */

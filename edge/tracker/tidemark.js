@@ -3,7 +3,7 @@
 // It runs in browsers of 2017. A build without npm joins the modules into one scope (build.rs), so they import names unchanged, on one line.
 
 import { load, save } from "./device.js";
-import { isStaff, obeyDashboard } from "./editors.js";
+import { isDriven, isStaff, obeyDashboard } from "./editors.js";
 import { all, exists } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
@@ -159,7 +159,9 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
       // A page may have its whole order under this name.
       order: typeof details.order === "boolean" ? details.order : undefined,
       url: details.url || page.url || location.href,
+      canonical: details.url ? undefined : page.link,
       referrer: page.referrer,
+      webdriver: isDriven() || undefined,
       time: Date.now(),
       markup: details.url ? undefined : page.markup,
       dimensions: Object.assign({}, !details.url && page.dimensions, common, details.dimensions),
@@ -200,6 +202,8 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
     page.canonical = (link && link.href) || "";
     // Single-page apps often keep the canonical link of their first page, and that of an error page does not name the dead link.
     const isValid = page.canonical !== page.staleCanonical && page.canonical.split("/")[2] === location.host && !isError();
+    // The edge decides which parameters name the page (src/story/address.rs).
+    page.link = isValid && (page.query || page.canonical.includes("?")) ? page.canonical : undefined;
     return (isValid ? withoutParameters(page.canonical) : page.path) + page.query;
   }
 
@@ -260,7 +264,7 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
     if (waiting.includes(page.view)) {
       describe();
       const url = address();
-      for (const event of waiting) if (event.url === page.url) event.url = url;
+      for (const event of waiting) if (event.url === page.url) Object.assign(event, { url, canonical: page.link });
       page.url = url;
       page.view.status = page.status;
       page.isSent = mayCount();

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { chromium } from "playwright-core";
-import { until } from "../world.mjs";
+import { AS_READER, until } from "../world.mjs";
 import { ChromiumProfile } from "./chromium.mjs";
 import { Cluster } from "./cluster.mjs";
 import { expectedSales, expectedTotals } from "./model.mjs";
@@ -16,7 +16,7 @@ import { SmallBrowser } from "./small-browser.mjs";
 import { DAY, EVENINGS, RESTARTS, START, Walk } from "./walk.mjs";
 
 const { TIDEMARK_READERS_FIRST = 1, TIDEMARK_READERS_SEEDS = 12, TIDEMARK_READERS_CHROMIUM = 1, CHROMIUM = "/usr/bin/chromium" } = process.env;
-const FLAGS = ["--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
+const FLAGS = [AS_READER, "--no-sandbox", "--disable-gpu", "--no-first-run", "--disable-background-networking", "--disable-component-update"];
 
 const walks = (first, count) => Array.from({ length: Number(count) }, (_, at) => new Walk(Number(first) + at));
 const SMALL = { Browser: SmallBrowser, walks: walks(TIDEMARK_READERS_FIRST, TIDEMARK_READERS_SEEDS) };

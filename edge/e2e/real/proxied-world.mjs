@@ -106,9 +106,20 @@ export class ProxiedWorld extends World {
 
   route(request, reply) {
     const origin = `https://${request.headers.host}`;
-    if (origin === EDGE) forward(request, reply, this.edge.address);
+    if (origin === EDGE && request.url === "/tidemark.js") this.serveTracker(reply);
+    else if (origin === EDGE) forward(request, reply, this.edge.address);
     else if (origin === DASHBOARD) this.serveDashboard(request, reply);
     else this.serve(request, reply);
+  }
+
+  /** Serves the tracker so that it counts a driven browser. Firefox and WebKit have no flag for that. */
+  async serveTracker(reply) {
+    try {
+      const script = await (await fetch(this.edgeUrl("/tidemark.js"))).text();
+      reply.writeHead(200, { "content-type": "text/javascript" }).end(`Object.defineProperty(navigator, "webdriver", { value: false });${script}`);
+    } catch {
+      reply.destroy();
+    }
   }
 
   serveDashboard(request, reply) {

@@ -15,7 +15,6 @@ const run = promisify(execFile);
 const GUIDE = readFileSync(new URL("../../../docs/wordpress.md", import.meta.url), "utf8").replaceAll("https://edge.example.com", EDGE).replaceAll("example.com", SITE);
 export const PLUGIN = GUIDE.match(/```php\n(.*?)```/s)[1];
 export const PLUGIN_PATH = GUIDE.match(/`(wp-content\/.*?\.php)`/)[1];
-const KEEP_PARAMS = GUIDE.match(/^--keep-params .*/m)[0].split(" ");
 
 const configuration = (socket, allowedUrl) => `<?php
 define('DB_HOST', 'localhost:${socket}');
@@ -68,14 +67,6 @@ export class WordPressWorld extends ProxiedWorld {
   /** Runs PHP statements in WordPress, and returns their output. `prelude` runs before WordPress loads. */
   async php(statements, prelude = "") {
     return (await run("php", ["-r", `${prelude} require 'wp-load.php'; ${statements}`], { cwd: this.root })).stdout;
-  }
-
-  schema() {
-    return KEEP_PARAMS;
-  }
-
-  limits() {
-    return KEEP_PARAMS;
   }
 
   serve(request, reply) {

@@ -115,7 +115,7 @@ describe("WordPress", () => {
     assert.equal(await world.sum("/", "views"), views + 1);
   });
 
-  test("plain permalinks are separate pages with the documented flag", async () => {
+  test("plain permalinks are separate pages", async () => {
     await world.php("$wp_rewrite->set_permalink_structure(''); flush_rewrite_rules(false);");
     assert.deepEqual(await visit("/?p=103", ["title", "published_at"]), [["For members", "2024-07-02T10:00:00Z", 1]]);
     assert.deepEqual(await visit("/?page_id=2", ["title", "published_at"]), [["Sample Page", "", 1]]);

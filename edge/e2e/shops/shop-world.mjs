@@ -3,6 +3,7 @@
 import { buffer } from "node:stream/consumers";
 import { chromium } from "playwright-core";
 import { EDGE, HOME, ProxiedWorld } from "../real/proxied-world.mjs";
+import { AS_READER } from "../world.mjs";
 
 export const DAY_MS = 86_400_000;
 
@@ -11,7 +12,7 @@ export class ShopWorld extends ProxiedWorld {
 
   async startBrowser() {
     const proxy = { server: await this.startProxy() };
-    this.browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: ["--no-sandbox", "--disable-gpu"], proxy });
+    this.browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium", args: [AS_READER, "--no-sandbox", "--disable-gpu"], proxy });
   }
 
   async end() {

@@ -27,7 +27,7 @@ use tidemark_model::data::events::refund::stored_value;
 use tidemark_model::data::events::sender_clock::time_by_receiver;
 use tidemark_model::data::schema::PREVIOUS_URL;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::web::canonical::{self, CanonicalUrl, KeepParams};
+use tidemark_model::data::web::canonical::{self, KeepParams};
 use tidemark_model::data::web::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
 use tidemark_model::data::web::visits;
 use tidemark_proto::v1;
@@ -136,9 +136,12 @@ impl EventBuilder {
     ) -> io::Result<BuiltEvent> {
         let agent = if posted.user_agent.is_empty() { context.agent } else { posted.user_agent.as_bytes() };
         let address = visitor_address(posted, context);
-        let url = canonical::url(context.site, &posted.url, &self.keep_params);
+        let parameters = self.stories.addresses.for_page(posted, context.site);
+        let url = canonical::url(context.site, &posted.url, &self.keep_params)
+            .map(|page| parameters.add_to(page.url));
         let client = self.agents.lock().agent(agent);
         let client = if posted.user_agent.is_empty() { client_of(client, posted, context) } else { client };
+        let client = if posted.is_driven { client.driven() } else { client };
         let expected = expected_dimensions(posted);
         let mut dimensions = Vec::with_capacity(expected + visits::DIMENSIONS);
         let mut set = |name: &'static str, value: Option<Bytes>| {
@@ -162,7 +165,8 @@ impl EventBuilder {
         }
         let query = posted.url.split_once('?').map_or("", |(_, query)| query);
         let tags = LinkTags::in_query(query.as_bytes());
-        let origin = self.keep_params.sources().origin(posted.referrer.as_bytes(), tags, context.site);
+        let origin =
+            self.keep_params.sources().origin(posted.referrer.as_bytes(), tags, client.app(), context.site);
         let is_page = posted.is_view();
         // A reader of an error page can still sign up there.
         let status = if is_page { posted.status } else { 0 };
@@ -184,8 +188,9 @@ impl EventBuilder {
         set("referrer", texts.add_lossy(origin.referrer));
         set("referrer_url", texts.add_lossy(origin.referrer_url));
         if let Ok(page) = &url {
-            let previous =
-                enrich::previous_url(posted.referrer.as_bytes(), &page.url, context.site, &self.keep_params);
+            let parameters = self.stories.addresses.for_referrer(&posted.referrer, context.site);
+            let referrer = posted.referrer.as_bytes();
+            let previous = enrich::previous_url(referrer, page, context.site, &self.keep_params, &parameters);
             set(PREVIOUS_URL, previous.map(|url| texts.add(&url)));
         }
         for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
@@ -201,9 +206,9 @@ impl EventBuilder {
         let kind = if is_of_person { posted.kind.trim() } else { OTHER_REQUEST };
         let time_ms = time_by_receiver(posted.time_ms, context.sent_ms, context.now);
         let wrong_url = match &url {
-            Ok(CanonicalUrl { url: Cow::Borrowed(_), .. }) => None,
+            Ok(Cow::Borrowed(_)) => None,
             // The splitter gets the rewritten URL, which may grow when it is read again.
-            Ok(page) => canonical::url(context.site, &page.url, &self.keep_params).err(),
+            Ok(page) => canonical::url(context.site, page, &self.keep_params).err(),
             Err(reason) => Some(*reason),
         };
         let rejected = wrong_url.or_else(|| check(kind, time_ms, &posted.values, context).err());
@@ -214,7 +219,7 @@ impl EventBuilder {
         };
         let mut event = v1::Event {
             site: texts.add(context.site),
-            url: texts.add(url.as_ref().map_or(&posted.url, |canonical| &canonical.url)),
+            url: texts.add(url.as_deref().unwrap_or(&posted.url)),
             time_ms,
             kind: texts.add_word(kind),
             visitor: texts.add(&posted.visitor),
@@ -225,7 +230,17 @@ impl EventBuilder {
             ..v1::Event::default()
         };
         if is_of_person && rejected.is_none() {
-            posted.identify(&mut event, client.browser != SERVER.browser);
+            let has_browser = client.browser != SERVER.browser;
+            posted.identify(&mut event, has_browser);
+            if posted.lacks_reader(has_browser) {
+                if posted.visit_text.is_some() {
+                    // Only the visit can tell the visitor.
+                    event.visitor_hash = 0;
+                } else if event.id.is_empty() || event.order == Some(true) {
+                    // The sender stays a visitor only if it has a visit itself, as an app on a phone has.
+                    event.set_order_sender(v1::OrderSender::Server);
+                }
+            }
         }
         let values = std::mem::take(&mut posted.values);
         event.values.extend(values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));

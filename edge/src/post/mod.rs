@@ -1,6 +1,6 @@
 //! Formats of a post.
 //!
-//! Browsers add `"referrer"`, `"status"`, `"markup"`, `"click"` and the fields of `trail` to an event, servers `"userAgent"`, `"address"` and the text of a
+//! Browsers add `"referrer"`, `"canonical"`, `"webdriver"`, `"status"`, `"markup"`, `"click"` and the fields of `trail` to an event, servers `"userAgent"`, `"address"` and the text of a
 //! `"visit"`. Unknown fields are ignored, so that a tracker and its edge can be replaced in any order.
 
 mod click;
@@ -26,6 +26,7 @@ use tidemark_model::data::blocks::order::IdRule;
 use tidemark_model::data::events::json;
 use tidemark_model::data::events::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::events::sender_clock::SenderClock;
+use tidemark_model::data::web::canonical::MAX_RAW_URL_BYTES;
 use trail::{Landing, PostedSession, PostedTrail};
 use url::form_urlencoded;
 
@@ -68,7 +69,11 @@ pub(crate) struct PostedEvent<'a> {
     /// True if the id names an order; `None` if the sender does not say.
     pub(crate) order: Option<bool>,
     pub(crate) url: Cow<'a, str>,
+    /// Canonical link of the page; empty if it is not known.
+    pub(crate) canonical: Cow<'a, str>,
     pub(crate) referrer: Cow<'a, str>,
+    /// True if a program drives the browser.
+    pub(crate) is_driven: bool,
     /// By the client's clock.
     pub(crate) time_ms: Option<i64>,
     pub(crate) visitor: Cow<'a, str>,
@@ -114,6 +119,13 @@ impl PostedEvent<'_> {
     /// Returns true if the sender names the visitor or the address, which need not be its own.
     pub(crate) fn is_relayed(&self) -> bool {
         !self.visitor.is_empty() || !self.address.is_empty()
+    }
+
+    /// Returns true if a program has sent an event other than a view, and names neither a visitor nor an address. `has_browser` is true if the
+    /// event's user agent is that of a browser.
+    pub(crate) fn lacks_reader(&self, has_browser: bool) -> bool {
+        let is_from_browser = self.is_from_page || (has_browser && self.user_agent.is_empty());
+        !self.is_view() && !is_from_browser && !self.is_relayed()
     }
 
     /// Keeps tracker and edge from filling default dimensions that are the user's own.
@@ -188,8 +200,11 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
     JsonEvent::parse(element, clock, r#"an event like {"url": "/"}"#, |mut json| {
         // Any other value is from a sender that has its own use for the name.
         let text = json.take("visit").and_then(|visit| serde_json::from_str::<String>(visit.get()).ok());
+        let link = json.take("canonical").and_then(|link| serde_json::from_str::<String>(link.get()).ok());
         let markup = json.take("markup");
         Ok(PostedEvent {
+            canonical: link.filter(|link| link.len() <= MAX_RAW_URL_BYTES).unwrap_or_default().into(),
+            is_driven: json.take("webdriver").is_some_and(|flag| flag.get() == "true"),
             visit_text: text.map(|text| text.trim().to_owned()).filter(|text| text.starts_with(TEXT_PREFIX)),
             session: trail::object(json.take("session")),
             landing: trail::object(json.take("landing")),

@@ -22,7 +22,7 @@ use std::fmt;
 use std::marker::PhantomData;
 use tidemark_model::data::events::json;
 use tidemark_model::data::events::sender_clock::SenderClock;
-use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
+use tidemark_model::data::web::canonical::{MAX_RAW_URL_BYTES, MAX_SITE_BYTES};
 
 /// Returns the post in a body; `None` if it needs the lenient reader.
 pub(super) fn parse(body: &[u8]) -> Option<Post<'_>> {
@@ -68,7 +68,9 @@ struct StrictEvent<'a> {
     kind: Text<'a>,
     id: Text<'a>,
     url: Text<'a>,
+    canonical: Text<'a>,
     referrer: Text<'a>,
+    webdriver: bool,
     time: Option<Value>,
     visitor: Text<'a>,
     user_agent: Text<'a>,
@@ -90,7 +92,9 @@ impl<'a> StrictEvent<'a> {
             id: self.id.0.into_owned(),
             order: None,
             url: self.url.0,
+            canonical: Some(self.canonical.0).filter(|link| link.len() <= MAX_RAW_URL_BYTES)?,
             referrer: self.referrer.0,
+            is_driven: self.webdriver,
             time_ms: self.time.map(|time| clock.time_ms("time", &time)).transpose().ok()?,
             visitor: self.visitor.0,
             user_agent: self.user_agent.0,
@@ -205,7 +209,7 @@ mod tests {
 
     const POST: &str = r#"{"site":"a.example","id":"x1","sent":1700000000000,"trail":{"known":"k","steps":[]},"events":[
         {"kind":"view","url":"/\u00e9","referrer":"","time":1699999999000,"visitor":"v","userAgent":"u","address":"1.2.3.4",
-         "status":200,"markup":{"meta":[["title","A"]]},"click":{"url":"/","name":null},
+         "canonical":"/?p=1","webdriver":true,"status":200,"markup":{"meta":[["title","A"]]},"click":{"url":"/","name":null},
          "dimensions":{"title":"\"Maß\"","a":"1"},"values":{"load_ms":12},"properties":{"p": [1.0]},"session":{"id":"x","ms":5}}]}"#;
 
     /// Returns true if the strict reader accepts a body, and then compares it with the lenient one.

@@ -1,6 +1,7 @@
 //! Stories of recent pages. All readers of a page send the same markup, and reading it takes nearly as long as the rest of a post.
 
 use super::Story;
+use super::address::RecentAddresses;
 use super::markup::Markup;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
@@ -17,6 +18,7 @@ pub(crate) struct StoryCache {
     secret: [u8; 192],
     hasher: RandomState,
     stories: Mutex<HashMap<u64, Arc<Story>>>,
+    pub(crate) addresses: RecentAddresses,
 }
 
 impl Default for StoryCache {
@@ -26,6 +28,7 @@ impl Default for StoryCache {
             secret: std::array::from_fn(|at| hasher.hash_one(at) as u8),
             hasher,
             stories: Mutex::default(),
+            addresses: RecentAddresses::default(),
         }
     }
 }
@@ -65,7 +68,7 @@ mod tests {
         let cache = StoryCache::default();
         let story = cache.story(MARKUP, "harbour.example", "/a");
         assert_eq!(story.title, "Ferry");
-        assert!(Arc::ptr_eq(&story, &cache.story(MARKUP, "harbour.example", "/a?fbclid=7")));
+        assert!(Arc::ptr_eq(&story, &cache.story(MARKUP, "harbour.example", "/a?page=7")));
         assert_eq!(cache.story(MARKUP, "harbour.example", "/").title, "Harbour - Ferry");
         assert_eq!(cache.story(MARKUP, "ferry.example", "/a").title, "Harbour");
     }

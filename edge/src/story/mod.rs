@@ -4,6 +4,7 @@
 //!
 //! Markup never costs an event: whatever is unreadable counts as absent.
 
+mod address;
 mod byline;
 mod cache;
 mod checkout;
@@ -90,9 +91,9 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         if self.reread_bytes < MAX_REREAD_BYTES && self.last.take_if(|(url, _)| *url != event.url).is_some() {
             self.reread_bytes += self.markup.len();
         }
-        let (_, story) = self
-            .last
-            .get_or_insert_with(|| (event.url.clone(), self.cache.story(&self.markup, site, &event.url)));
+        let (_, story) = self.last.get_or_insert_with(|| {
+            (event.url.clone(), self.cache.story(&self.markup, site, &event.page_address()))
+        });
         Some(Arc::clone(story))
     }
 
@@ -111,10 +112,11 @@ impl<'cache, 'post> StoryReader<'cache, 'post> {
         // The title is all the markup that another product's script collects. Nodes report a longer one as ignored.
         if is_from_other_script
             && let Some(title) =
-                event.dimensions.get_mut("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
+                event.dimensions.get("title").filter(|title| title.len() <= MAX_DIMENSION_BYTES)
         {
-            let headline = SiteNames::new(site, &event.url).remove_from(&text::readable(title)).to_owned();
-            *title = headline.into();
+            let headline =
+                SiteNames::new(site, &event.page_address()).remove_from(&text::readable(title)).to_owned();
+            event.dimensions.insert("title".into(), headline.into());
         }
     }
 }
@@ -127,7 +129,7 @@ fn says_not_found(event: &PostedEvent<'_>, site: &str) -> bool {
     };
     is_undated
         && match event.dimensions.get("title") {
-            Some(title) => SiteNames::new(site, &event.url).says_not_found(title),
+            Some(title) => SiteNames::new(site, &event.page_address()).says_not_found(title),
             None => story.is_some_and(|story| story.says_not_found),
         }
 }

@@ -9,10 +9,16 @@ use tidemark_model::data::events::event::visitor_hash;
 use tidemark_model::data::events::json::{self, WrongValue};
 use tidemark_model::data::events::list::ListDimension;
 use tidemark_model::data::events::refund::is_refund;
+use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, LINK_URL};
 use url::{Url, form_urlencoded};
 
 /// Most properties of an event that become dimensions. Blocks have a limited number of columns, which all events of a batch share.
 const MAX_PROPERTIES: usize = 16;
+/// Start of the dimension of a property whose own name is taken.
+const PROPERTY: &str = "property_";
+/// Default dimensions that only the sender can know.
+const OF_SENDERS: [&str; 8] =
+    ["author", "section", "tag", "published_at", "reader", "loyalty", "currency", LINK_URL];
 /// Longest engaged time of an event. Old versions of Plausible's tracker send the time since 1970.
 const MAX_ENGAGED: Duration = Duration::from_secs(30 * 86_400);
 
@@ -110,7 +116,27 @@ pub(super) fn add_properties(event: &mut PostedEvent<'_>, properties: &Map<Strin
         .filter_map(|(name, value)| Some((name, scalar(value).or_else(|| list(name, value))?)));
     let texts = texts.filter(|(name, value)| !name.is_empty() && !value.is_empty());
     for (name, value) in texts.take(MAX_PROPERTIES) {
-        event.dimensions.entry(name.clone().into()).or_insert(value.into());
+        let name =
+            if is_derived(name.trim(), event) { format!("{PROPERTY}{}", name.trim()) } else { name.clone() };
+        event.dimensions.entry(name.into()).or_insert(value.into());
+    }
+}
+
+/// Returns true if Tidemark fills a dimension of this event itself, with a meaning that a property of the same name need not have.
+fn is_derived(name: &str, event: &PostedEvent<'_>) -> bool {
+    match name {
+        // Some trackers have no other field for the title of a page.
+        "title" => !event.is_view() || event.dimensions.contains_key(name),
+        _ => DEFAULT_DIMENSIONS.contains(&name) && !OF_SENDERS.contains(&name),
+    }
+}
+
+/// Gives properties their names back if the schema has dimensions of the user under these names.
+pub(super) fn restore_own_names(event: &mut PostedEvent<'_>, own_defaults: &[String]) {
+    for name in own_defaults {
+        if let Some(value) = event.dimensions.remove(&*format!("{PROPERTY}{name}")) {
+            event.dimensions.insert(name.clone().into(), value);
+        }
     }
 }
 

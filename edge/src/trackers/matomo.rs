@@ -81,8 +81,13 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
     let shown_by = if referrer.is_empty() { request.referer } else { "" };
     let url = request.page(first([parameter("url"), target.clone(), shown_by.to_owned()]), kind == "view");
     // Servers send the target of a link as its page, also if it belongs to another company.
-    let linking = if url == target { request.known_site(&[&url, &referrer]) } else { None };
-    let site = linking.map_or_else(|| request.site_of("url", &url), Ok)?;
+    let site = if url != target {
+        request.site_of("url", &url)?
+    } else if kind == "download" {
+        request.linking_site(&[&url, &referrer])?
+    } else {
+        request.linking_site(&[&referrer])?
+    };
     let mut event = PostedEvent {
         url: TAGS.iter().fold(url, |url, names| with_tag(url, names)).into(),
         referrer: referrer.into(),

@@ -47,6 +47,9 @@ const MAX_COPIED_BYTES: usize = EdgeConfig::MAX_EVENTS * (8 << 10);
 /// URL of events that happened on no page, such as the purchases that a server reports.
 const NO_PAGE: &str = "/(no-page)";
 
+/// Remedy for an event whose site is not known.
+const TAKES_PAGE: &str = "the address of a page, like https://example.com/";
+
 /// Products whose requests the edge accepts.
 const FORMATS: [TrackerFormat; 6] = [
     TrackerFormat {
@@ -120,26 +123,28 @@ impl TrackerRequest<'_> {
         if self.body.is_empty() { self.query.as_bytes() } else { self.body }
     }
 
-    /// Returns the host of a page. A path belongs to the edge's default site.
+    /// Returns the host of a page. A path belongs to the [implied site](Self::implied_site).
     fn site_of(&self, field: &str, page: &str) -> Result<String, String> {
-        let default_site = self.sites.default_site().filter(|_| page.starts_with('/')).map(str::to_owned);
-        let takes = "the address of a page, like https://example.com/";
-        host_of(page).or(default_site).ok_or_else(|| wrong(field, page, takes))
-    }
-
-    /// Returns the page of an event. Only a view needs one, if the edge has a default site.
-    fn page(&self, url: String, is_view: bool) -> String {
-        if url.is_empty() && !is_view && self.sites.default_site().is_some() {
-            NO_PAGE.to_owned()
-        } else {
-            url
+        if page.starts_with('/') {
+            return self.implied_site(&[]).ok_or_else(|| wrong(field, page, TAKES_PAGE));
         }
+        host_of(page).ok_or_else(|| wrong(field, page, TAKES_PAGE))
     }
 
-    /// Returns the site of the first page that belongs to one of the edge, or its default site.
-    fn known_site(&self, pages: &[&str]) -> Option<String> {
-        let site = pages.iter().find_map(|page| self.sites.known(&host_of(page)?));
-        site.or(self.sites.default_site()).map(str::to_owned)
+    /// Returns the page of an event. Only a view needs one, if the request implies a site.
+    fn page(&self, url: String, is_view: bool) -> String {
+        if url.is_empty() && !is_view && self.implied_site(&[]).is_some() { NO_PAGE.to_owned() } else { url }
+    }
+
+    /// Returns the site of a click whose page is missing.
+    fn linking_site(&self, pages: &[&str]) -> Result<String, String> {
+        self.implied_site(pages).ok_or_else(|| wrong("url", "", TAKES_PAGE))
+    }
+
+    /// Returns the site of the first of these pages that has one, or of the page that sent the request, or the only site.
+    fn implied_site(&self, pages: &[&str]) -> Option<String> {
+        let site = pages.iter().chain([&self.referer]).find_map(|page| self.sites.known(&host_of(page)?));
+        site.or(self.sites.only_site()).map(str::to_owned)
     }
 }
 
@@ -308,6 +313,7 @@ async fn take(
     let mut refused = None;
     let mut posts: Vec<Post<'static>> = Vec::new();
     let mut ids = HashSet::new();
+    let rules = app.intake.rules();
     let is_of_browser = headers.contains_key(ORIGIN) || !request.referer.is_empty();
     for event in events {
         let tracked = match event {
@@ -324,6 +330,7 @@ async fn take(
             // The request has the event twice.
             continue;
         }
+        fields::restore_own_names(&mut event, &rules.own_defaults);
         // These products have a field for the ids of orders, and no other id is read.
         event.order = (!is_placeholder(&event.id)).then_some(true);
         event.is_from_page = is_of_browser && event.user_agent.is_empty();

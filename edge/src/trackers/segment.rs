@@ -84,7 +84,8 @@ fn event(
     let mut event = PostedEvent {
         kind: kind.to_owned().into(),
         url: url.into(),
-        referrer: page("referrer").into(),
+        // The property of another event may name a friend who has recommended the site.
+        referrer: if is_view { page("referrer") } else { text_at("/context/page/referrer") }.into(),
         device_hash: device_hash(&text_at("/anonymousId")),
         visitor: first([text(posted, "userId"), text_at("/anonymousId")]).into(),
         user_agent: text_at("/context/userAgent").into(),

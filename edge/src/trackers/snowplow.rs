@@ -82,10 +82,11 @@ fn event(request: &TrackerRequest<'_>, fields: &Fields) -> Result<Option<Tracked
         "ue" => {
             let described = described(fields, "ue_pr", "ue_px")?;
             let data = described.get("data").cloned().unwrap_or_default();
+            let name = schema_name(&data)?;
+            event.kind = name.clone().into();
             if let Some(Value::Object(properties)) = data.get("data") {
                 add_properties(&mut event, properties);
             }
-            let name = schema_name(&data)?;
             let action =
                 if name == "snowplow_ecommerce_action" { text(&data["data"], "type") } else { String::new() };
             if action == "transaction" {

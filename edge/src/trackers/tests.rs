@@ -415,3 +415,54 @@ fn elements_past_the_limit_are_counted_and_not_read() {
     assert!(collect_events(0..most + 1, parse).is_err());
     assert!(collect_events(0..5_000, parse).unwrap_err().contains("has 5000 events"));
 }
+
+#[test]
+fn a_property_never_takes_the_name_of_a_derived_dimension() {
+    let properties = r#"{"source":"agency"," device":"Kindle","status":"paid","visit_source":"x","referrer":"Ann","title":"Clip","author":"Bo"}"#;
+    let described_event = format!(r#"{{"data":{{"schema":"iglu:x/play/","data":{properties}}}}}"#);
+    let tag = "ep.source=agency&ep.device=Kindle&ep.status=paid&ep.visit_source=x&ep.referrer=Ann&ep.title=Clip&ep.author=Bo";
+    for (target, body) in [
+        ("/api/event", format!(r#"{{"n":"play","u":"/","p":{properties}}}"#)),
+        ("/api/send", format!(r#"{{"payload":{{"name":"play","url":"/","data":{properties}}}}}"#)),
+        ("/g/collect?dl=/", format!("en=play&{tag}")),
+        ("/mp/collect", format!(r#"{{"events":[{{"name":"play","params":{properties}}}]}}"#)),
+        ("/v1/track", format!(r#"{{"event":"play","properties":{properties}}}"#)),
+        ("/i", serde_json::json!({"data": [{"e": "ue", "ue_pr": described_event}]}).to_string()),
+    ] {
+        let mut event = parse(target, body.as_bytes()).unwrap().remove(0).unwrap().event;
+        let names = Vec::from_iter(event.dimensions.keys().map(|name| name.replace("property_", "+")));
+        assert_eq!(
+            names,
+            ["author", "+device", "+referrer", "+source", "+status", "+title", "+visit_source"],
+            "{target}"
+        );
+        assert_eq!(event.referrer, "", "{target}");
+        fields::restore_own_names(&mut event, &["status".to_owned()]);
+        assert_eq!(event.dimensions["status"], "paid");
+    }
+}
+
+#[test]
+fn with_several_sites_an_event_without_a_host_has_the_site_of_its_browser_or_none() {
+    let sites = Sites::default().with_added("a.example\nb.example");
+    for (target, body) in [
+        ("/api/event", r#"{"n":"sale","u":"/thanks"}"#),
+        ("/api/send", r#"{"payload":{"name":"sale","url":"/thanks"}}"#),
+        ("/matomo.php?idsite=2&idgoal=0&ec_id=7", ""),
+        ("/matomo.php?idsite=2&link=https://a.example/", ""),
+        ("/matomo.php?idsite=2&download=https://files.example/a.pdf", ""),
+        ("/g/collect?en=purchase&dl=/thanks", ""),
+        ("/mp/collect", r#"{"events":[{"name":"purchase"}]}"#),
+        ("/v1/track", r#"{"event":"Order Completed"}"#),
+        ("/i?e=tr&tr_id=7", ""),
+    ] {
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let format = FORMATS.iter().find(|format| format.paths.contains(&path)).unwrap();
+        let [of_server, of_browser] = ["", "https://b.example/"].map(|referer| {
+            let request = TrackerRequest { path, query, body: body.as_bytes(), referer, sites: &sites };
+            (format.parse)(&request).and_then(|mut events| events.remove(0)).map(|event| event.site)
+        });
+        assert!(of_server.is_err_and(|message| message.ends_with(TAKES_PAGE)), "{target}");
+        assert_eq!(of_browser.as_deref(), Ok("b.example"), "{target}");
+    }
+}

@@ -55,6 +55,38 @@ mod tests {
     }
 
     #[test]
+    fn an_app_names_the_source_and_an_ad_begins_a_visit_after_a_search() {
+        let options = crate::log::ParseOptions::new(crate::log::LogFormat::Combined, "a.example");
+        let app = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_4) Mobile/15E148 Instagram 323.0";
+        let browser = "Mozilla/5.0 (X11; Linux x86_64; rv:123.0) Gecko/20100101 Firefox/123.0";
+        let google = "https://www.google.com/";
+        let requests = [
+            (app, "/", "-"),
+            (browser, "/", google),
+            (browser, "/?gclid=1", google),
+            (browser, "/?gclid=1", google),
+        ];
+        let mut events = requests.map(|(agent, url, referrer)| {
+            let line = format!(
+                r#"192.0.2.7 - - [12/Mar/2024:10:00:01 +0000] "GET {url} HTTP/1.1" 200 5 "{referrer}" "{agent}""#
+            );
+            crate::log::parse_line(line.as_bytes(), &options).unwrap().unwrap().to_event(&"a.example".into())
+        });
+        LogVisits::new().place(&mut events, &mut Vec::new());
+        let visits = events.each_ref().map(|event| {
+            let channel = event.dimensions.iter().find(|entry| entry.key == "visit_channel").unwrap();
+            (
+                str::from_utf8(&channel.value).unwrap(),
+                event.values.iter().any(|value| value.key == "visit_start"),
+            )
+        });
+        assert_eq!(
+            visits,
+            [("social", true), ("search", true), ("paid search", true), ("paid search", false)]
+        );
+    }
+
+    #[test]
     fn lines_continue_visits_in_the_order_of_their_times() {
         let mut events = [view(1, 60_000), view(1, 0), view(2, 30_000)];
         let mut marks = Vec::new();

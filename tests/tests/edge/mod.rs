@@ -10,6 +10,7 @@ mod orders;
 mod real_pages;
 mod rig;
 mod serving;
+mod sources;
 mod spool;
 mod strangers;
 mod tracker;

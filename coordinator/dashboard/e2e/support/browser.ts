@@ -14,6 +14,8 @@ const FLAGS = [
   "--disable-component-update",
   "--disable-sync",
 ];
+/** With `navigator.webdriver`, a browser counts as a bot. */
+const AS_READER = "--disable-blink-features=AutomationControlled";
 
 /** Returns the headless shell if it is installed. It has the same engine, and needs less CPU time for a new page. */
 export function lightBrowser(): LaunchOptions {
@@ -22,5 +24,5 @@ export function lightBrowser(): LaunchOptions {
 
 /** Returns the browser for pages with the tracker. An edge knows the shell by its client hints, and counts a bot. */
 export function fullBrowser(...flags: string[]): LaunchOptions {
-  return { executablePath: CHROMIUM, args: [...FLAGS, ...flags] };
+  return { executablePath: CHROMIUM, args: [...FLAGS, AS_READER, ...flags] };
 }

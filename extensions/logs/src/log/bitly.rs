@@ -159,7 +159,7 @@ pub(super) fn parse<'a>(line: &'a [u8], options: &ParseOptions) -> Result<Option
     let agent = enrich::agent(text(&click.agent).as_bytes());
     let purpose = if agent.bot_class.is_empty() { enrich::PAGE } else { agent.bot_class };
     event.kind = enrich::kind_of(purpose);
-    web::Origin::new(&click.take_referrer(), tags, options).set(&mut event);
+    web::Origin::new(&click.take_referrer(), tags, &agent, options).set(&mut event);
     web::set_agent(&mut event, &agent);
     event.set("request", purpose.as_bytes());
     event.set("visitor_type", click.visitor_type());

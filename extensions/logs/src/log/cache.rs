@@ -53,13 +53,14 @@ impl LineCache {
         &mut self,
         referrer: &[u8],
         tags: LinkTags,
+        agent: &UserAgent,
         options: &ParseOptions,
     ) -> Cow<'_, web::Origin> {
-        if tags != LinkTags::default() {
-            return Cow::Owned(web::Origin::new(referrer, tags, options));
+        if tags != LinkTags::default() || agent.app().is_some() {
+            return Cow::Owned(web::Origin::new(referrer, tags, agent, options));
         }
         if !self.origins.contains_key(referrer) {
-            let origin = web::Origin::new(referrer, tags, options);
+            let origin = web::Origin::new(referrer, tags, agent, options);
             with_room(&mut self.origins).insert(referrer.to_vec(), origin);
         }
         self.origins.get(referrer).map_or_else(|| Cow::Owned(web::Origin::default()), Cow::Borrowed)

@@ -8,7 +8,7 @@ use super::{LogEvent, ParseOptions};
 use memchr::memchr;
 use std::borrow::Cow;
 use tidemark_model::data::schema::PREVIOUS_URL;
-use tidemark_model::data::web::canonical::{self, KeepParams};
+use tidemark_model::data::web::canonical::{self, KeepParams, PageParameters};
 use tidemark_model::data::web::enrich::{self, LinkTags, LoggedRequest, UserAgent};
 
 /// Status of requests whose client left before the answer, as nginx writes it. Other servers write 000, -1 or nothing.
@@ -72,7 +72,7 @@ impl<'a> Hit<'a> {
         let is_nameless = self.logs_agent && matches!(self.agent.trim_ascii(), b"" | b"-");
         let agent = if is_nameless { UserAgent::NAMELESS } else { cache.agent(&self.agent) };
         let tags = query.map(LinkTags::in_query).unwrap_or_default();
-        let origin = cache.origin(&self.referrer, tags, options).into_owned();
+        let origin = cache.origin(&self.referrer, tags, &agent, options).into_owned();
         let request = LoggedRequest {
             method: &method,
             path: web::path_of(page),
@@ -127,7 +127,7 @@ impl<'a> Hit<'a> {
 fn previous_url(referrer: &[u8], page: &[u8], options: &ParseOptions) -> Option<String> {
     let no_parameters = KeepParams::default();
     let page = canonical::url(&options.site, std::str::from_utf8(page).ok()?, &no_parameters).ok()?;
-    enrich::previous_url(referrer, &page.url, &options.site, &no_parameters)
+    enrich::previous_url(referrer, &page.url, &options.site, &no_parameters, &PageParameters::NONE)
 }
 
 /// Returns the status of a request from the field of a log. Requests without an answer have that of nginx.

@@ -55,9 +55,9 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    pub(super) fn new(referrer: &[u8], tags: LinkTags, options: &ParseOptions) -> Self {
+    pub(super) fn new(referrer: &[u8], tags: LinkTags, agent: &UserAgent, options: &ParseOptions) -> Self {
         let visit_tags = tags.visit_tags().map(|tag| (!tag.is_empty()).then(|| tag.as_bytes().to_vec()));
-        let origin = options.sources.origin(referrer, tags, &options.site);
+        let origin = options.sources.origin(referrer, tags, agent.app(), &options.site);
         let is_spam = origin.is_spam();
         let dimensions = [
             ("referrer", origin.referrer.map(Cow::into_owned)),

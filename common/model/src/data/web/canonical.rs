@@ -2,17 +2,20 @@
 //!
 //! A URL of the site itself, with or without `www.`, is reduced to its path (`/a`). A URL of another host stays complete
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
-//! are removed. So is the query, except for the parameters that the configuration names, in their original order.
+//! are removed. So is the query, except for the parameters that the configuration names, in their original order. Edges add those
+//! that name the page ([`PageParameters`]).
 //!
 //! The shard of an event follows from its URL, and a batch that is sent again must have the same blocks. So a change of these rules makes a
 //! repeated batch of rows count twice. Stored events keep their names, and queries find them through `stored_names`.
 
+mod page_parameters;
 mod plain;
 mod session;
 mod site;
 pub(crate) mod spelling;
 mod stored_names;
 
+pub use page_parameters::PageParameters;
 pub use plain::PlainAddress;
 pub use session::without_sessions;
 pub use site::{
@@ -128,11 +131,18 @@ impl<'a> CanonicalUrl<'a> {
         if !fits_block(&url) {
             return Err(Reason::UrlTooLong);
         }
-        let (source, channel) = match sources.by_tags(&tags) {
-            Some((source, channel)) => (source.map(Cow::into_owned), Some(channel.into_owned())),
-            None => (None, None),
-        };
-        Ok(Self { url: Cow::Owned(url), campaign: tags.campaign, channel, source })
+        // The referrer is not known here, and may have decided otherwise.
+        if !tags.names_origin() {
+            return Ok(Self { campaign: tags.campaign, ..Self::plain(url.into()) });
+        }
+        let origin = sources.origin(b"", tags, None, "");
+        let source = origin.source.map(|source| String::from_utf8_lossy(&source).into_owned());
+        Ok(Self {
+            url: url.into(),
+            campaign: origin.campaign,
+            channel: Some(origin.channel.into_owned()),
+            source,
+        })
     }
 }
 

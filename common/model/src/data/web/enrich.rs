@@ -17,6 +17,7 @@ mod source;
 mod tables;
 
 pub use agent::{AgentCache, ClientHints, UserAgent, agent};
+pub(crate) use channel::is_paid_channel;
 pub use channel::{TrafficSource, channel, origin};
 pub use link::LinkTags;
 pub(crate) use link::{is_link_dimension, link_spelling, lower_with_single_spaces};

@@ -250,6 +250,21 @@ impl UserAgent {
     /// Client that sent no user agent, which every browser does.
     pub const NAMELESS: Self = Self { device: "bot", browser: "bot", os: "other", bot_class: "library" };
 
+    /// Returns the name of the app that shows the page, as the table of sources would have it.
+    pub fn app(&self) -> Option<&'static str> {
+        // Google's app is a source of its own.
+        if self.browser == "Google app" { Some(self.browser) } else { self.browser.strip_suffix(" app") }
+    }
+
+    /// Returns the properties of this browser if a program drives it.
+    #[must_use]
+    pub fn driven(self) -> Self {
+        if self.device == "bot" {
+            return self;
+        }
+        Self { device: "bot", browser: "WebDriver", bot_class: "headless browser", ..self }
+    }
+
     /// Returns the properties with those from the browser's Client Hints, which take precedence.
     #[must_use]
     pub fn with_hints(mut self, hints: ClientHints<'_>) -> Self {

@@ -1,47 +1,15 @@
-//! Channel groups: the ways in which visitors reach a site.
-//!
-//! The rules are those of the default channel groups of Google Analytics 4.
+//! Source and channel of a page's link, from its tags, its click id, its referrer and the app that shows the page.
+
+mod rules;
+
+pub(crate) use rules::is_paid_channel;
 
 use super::link::LinkTags;
 use super::referrer::{Referrer, host_of};
-use super::source::{self, Source, Sources};
+use super::source::{self, Sources};
 use crate::data::web::canonical::{PlainAddress, is_host_of, public_address};
+use rules::Signals;
 use std::borrow::Cow;
-
-/// Channels by `utm_medium`, in lower case. [`is_paid`] recognizes paid channels first.
-const MEDIA: [(&str, &str); 31] = [
-    ("organic", "search"),
-    ("search", "search"),
-    ("social", "social"),
-    ("social-network", "social"),
-    ("social-media", "social"),
-    ("social network", "social"),
-    ("social media", "social"),
-    ("social_media", "social"),
-    ("sm", "social"),
-    ("video", "video"),
-    ("email", "email"),
-    ("e-mail", "email"),
-    ("e_mail", "email"),
-    ("e mail", "email"),
-    ("mail", "email"),
-    ("newsletter", "email"),
-    ("referral", "link"),
-    ("link", "link"),
-    ("app", "link"),
-    ("ai-assistant", "ai"),
-    ("affiliate", "affiliate"),
-    ("affiliates", "affiliate"),
-    ("display", "display"),
-    ("banner", "display"),
-    ("expandable", "display"),
-    ("interstitial", "display"),
-    ("cpm", "display"),
-    ("audio", "audio"),
-    ("sms", "sms"),
-    ("push", "push"),
-    ("notification", "push"),
-];
 
 /// Source of a visit.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,27 +44,50 @@ impl<'a> TrafficSource<'a> {
     }
 }
 
-/// Returns the source of a request according to the built-in table: see [`Sources::origin`].
+/// Returns the source of a request outside of any app, according to the built-in table: see [`Sources::origin`].
 pub fn origin<'a>(referrer: &'a [u8], tags: LinkTags, site: &str) -> TrafficSource<'a> {
     static BUILT_IN: Sources = Sources::built_in();
-    BUILT_IN.origin(referrer, tags, site)
+    BUILT_IN.origin(referrer, tags, None, site)
 }
 
 impl Sources {
-    /// Returns the source of a request for a page of `site`. An empty referrer or `-` means that there is none.
+    /// Returns the source of a request for a page of `site`. An empty referrer or `-` means that there is none. `app` is the result of
+    /// [`UserAgent::app`](super::UserAgent::app).
     ///
-    /// Parameters of the link take precedence over the referrer.
-    pub fn origin<'a>(&'a self, referrer: &'a [u8], tags: LinkTags, site: &str) -> TrafficSource<'a> {
-        let by_referrer = self.by_referrer(referrer, site);
-        let by_tags = self.by_tags(&tags);
-        let (source, channel) = match by_tags {
-            Some((source, channel)) => {
-                let source = source.map(|source| Cow::Owned(source.into_owned().into_bytes()));
-                (source.or(by_referrer.source), Cow::Owned(channel.into_owned()))
-            }
-            None => (by_referrer.source, by_referrer.channel),
+    /// The first of these names the source: `utm_source`, an ad's click id, the referrer, the app, and a network's id for any click.
+    pub fn origin<'a>(
+        &'a self,
+        referrer: &'a [u8],
+        tags: LinkTags,
+        app: Option<&str>,
+        site: &str,
+    ) -> TrafficSource<'a> {
+        let mut place = self.by_referrer(referrer, site);
+        // Apps often send no referrer. Instagram and Threads add Facebook's id, so the app comes first.
+        if place.channel == "direct"
+            && let Some(app) = app.into_iter().chain(tags.network).find_map(|name| self.of_name(name))
+        {
+            place.source = Some(Cow::Borrowed(app.name.as_bytes()));
+            place.channel = Cow::Borrowed(app.category);
+        }
+        let tagged = tags.source.as_deref().and_then(|name| self.of_name(name));
+        let advertiser = tags.advertisement.and_then(|name| self.of_name(name));
+        let signals = Signals {
+            tags: &tags,
+            tagged: tagged.map_or("", |source| source.category),
+            advertiser: advertiser.map_or("", |source| source.category),
+            place: &place.channel,
+            referrer: place.referrer.as_deref().unwrap_or_default(),
         };
-        TrafficSource { source, channel, campaign: tags.campaign, ..by_referrer }
+        if let Some(channel) = signals.channel() {
+            place.channel = channel;
+        }
+        let source = match (tagged, tags.source) {
+            (Some(listed), _) => Some(Cow::Borrowed(listed.name.as_bytes())),
+            (None, Some(name)) => Some(Cow::Owned(name.into_bytes())),
+            (None, None) => advertiser.map(|listed| Cow::Borrowed(listed.name.as_bytes())).or(place.source),
+        };
+        TrafficSource { source, campaign: tags.campaign, ..place }
     }
 
     fn by_referrer<'a>(&'a self, referrer: &'a [u8], site: &str) -> TrafficSource<'a> {
@@ -107,7 +98,7 @@ impl Sources {
                 let text = String::from_utf8_lossy(name);
                 let listed = self.of_name(&text);
                 let channel = listed.map(|entry| entry.category);
-                let channel = channel.or_else(|| channel_of_medium(&text.to_lowercase())).unwrap_or("link");
+                let channel = channel.or_else(|| rules::for_name(&text.to_lowercase())).unwrap_or("link");
                 let source = listed.map_or(name, |entry| entry.name.as_bytes());
                 return TrafficSource {
                     referrer: Some(Cow::Borrowed(name)),
@@ -143,33 +134,6 @@ impl Sources {
             campaign: None,
         }
     }
-
-    /// Returns source and channel according to the parameters of a link; `None` if they have neither.
-    ///
-    /// An unknown medium becomes a channel with that name. Without a medium, so does an unknown source.
-    pub(crate) fn by_tags<'a>(&'a self, tags: &'a LinkTags) -> Option<(Option<Cow<'a, str>>, Cow<'a, str>)> {
-        let listed = tags.source.as_deref().or(tags.advertisement).and_then(|name| self.of_name(name));
-        let named = listed.map(|source| Cow::Borrowed(source.name));
-        let source = named.or_else(|| tags.source.as_deref().map(Cow::Borrowed));
-        let medium = tags.medium.as_deref().map(str::to_lowercase);
-        let channel = match medium.as_deref() {
-            Some(medium) if is_paid(medium) => Some(Cow::Borrowed(paid_channel(listed, medium))),
-            _ if tags.advertisement.is_some() => Some(Cow::Borrowed(paid_channel(listed, ""))),
-            Some(medium) => {
-                Some(channel_of_medium(medium).map_or_else(|| Cow::Owned(medium.to_owned()), Cow::Borrowed))
-            }
-            None => None,
-        };
-        let by_source = || {
-            let source = tags.source.as_deref()?;
-            let channel =
-                listed.map(|entry| entry.category).or_else(|| channel_of_medium(&source.to_lowercase()));
-            Some(channel.map_or(Cow::Borrowed(source), Cow::Borrowed))
-        };
-        let channel =
-            channel.or_else(by_source).or_else(|| tags.is_mail.then_some(Cow::Borrowed("email")))?;
-        Some((source, channel))
-    }
 }
 
 /// Returns the channel of a referrer's host, in lower case, for a page of `site`: `direct` without a referrer, and `internal` for the site itself.
@@ -189,30 +153,6 @@ fn source_host<'a>(address: &[u8], host: &'a str) -> &'a str {
     match host {
         "www.googleapis.com" if address.ends_with(b"/chrome-content-suggestions") => "discover.google.com",
         _ => host,
-    }
-}
-
-fn channel_of_medium(medium: &str) -> Option<&'static str> {
-    MEDIA.iter().find(|(name, _)| *name == medium).map(|&(_, channel)| channel)
-}
-
-/// Returns true for `cpc`, `ppc`, `paid-social`, `retargeting` and similar media. `cpm` means banners.
-fn is_paid(medium: &str) -> bool {
-    (medium.contains("cp") && medium != "cpm")
-        || medium == "ppc"
-        || medium == "retargeting"
-        || medium.starts_with("paid")
-}
-
-fn paid_channel(source: Option<Source<'_>>, medium: &str) -> &'static str {
-    let category = source.map_or("", |source| source.category);
-    let mentions = |word: &str| category == word || medium.contains(word);
-    match () {
-        () if mentions("shopping") => "paid shopping",
-        () if mentions("search") => "paid search",
-        () if mentions("social") => "paid social",
-        () if mentions("video") => "paid video",
-        () => "paid",
     }
 }
 
@@ -246,7 +186,8 @@ mod tests {
     fn a_return_from_a_payment_is_internal_and_keeps_its_source() {
         assert_eq!(of("https://www.paypal.com/", ""), ("paypal.com".to_owned(), "internal".to_owned()));
         let sources = Sources::parse("internal\tBank\tbank.example").unwrap();
-        let origin = sources.origin(b"https://secure.bank.example/", LinkTags::default(), "example.com");
+        let origin =
+            sources.origin(b"https://secure.bank.example/", LinkTags::default(), None, "example.com");
         assert_eq!(origin.channel, "internal");
     }
 
@@ -323,6 +264,89 @@ mod tests {
             ("https://blog.example.org/x", "utm_medium=podcast", "blog.example.org", "podcast"),
         ] {
             assert_eq!(of(referrer, query), (source.to_owned(), channel.to_owned()), "{referrer} {query}");
+        }
+    }
+
+    #[test]
+    fn medium_source_click_id_referrer_and_app_decide_together() {
+        const FACEBOOK: &str =
+            "Mozilla/5.0 (iPhone; CPU iPhone OS 17_4) Mobile/15E148 [FBAN/FBIOS;FBAV/455.0]";
+        const INSTAGRAM: &str = "Mozilla/5.0 (iPhone; CPU iPhone OS 17_4) Mobile/15E148 Instagram 323.0";
+        const WEB_VIEW: &str = "Mozilla/5.0 (Linux; Android 14; wv) Chrome/122.0 Mobile Safari/537.36";
+        let table = "
+            fbclid=x                                                   | -                            | facebook  | Facebook    | social
+            fbclid=x                                                   | -                            | -         | Facebook    | social
+            fbclid=x                                                   | -                            | instagram | Instagram   | social
+            fbclid=x                                                   | -                            | view      | Facebook    | social
+            fbclid=x                                                   | https://blog.example/        | facebook  | blog.example | link
+            fbclid=x                                                   | https://example.com/         | facebook  | -           | internal
+            fbclid=x&utm_medium=cpc                                    | -                            | -         | Facebook    | paid social
+            fbclid=x&utm_medium=post                                   | -                            | -         | Facebook    | social
+            fbclid=x&utm_source=letter&utm_medium=email                | -                            | facebook  | letter      | email
+            igshid=x                                                   | -                            | -         | Instagram   | social
+            -                                                          | -                            | instagram | Instagram   | social
+            -                                                          | -                            | view      | -           | direct
+            -                                                          | https://www.google.com/      | facebook  | Google      | search
+            -                                                          | android-app://com.linkedin.android/ | -  | LinkedIn    | social
+            utm_source=linkedin&utm_medium=organic                     | -                            | -         | LinkedIn    | social
+            utm_source=facebook&utm_medium=post                        | -                            | -         | Facebook    | social
+            utm_source=facebook&utm_medium=referral                    | -                            | -         | Facebook    | social
+            utm_source=facebook&utm_medium=cpm                         | -                            | -         | Facebook    | paid social
+            utm_source=facebook&utm_medium=banner                      | -                            | -         | Facebook    | display
+            utm_source=youtube&utm_medium=social                       | -                            | -         | YouTube     | social
+            utm_source=youtube&utm_medium=description                  | -                            | -         | YouTube     | video
+            utm_source=youtube&utm_medium=cpv                          | -                            | -         | YouTube     | paid video
+            utm_source=google&utm_medium=profile                       | -                            | -         | Google      | search
+            utm_source=google&utm_medium=paid_social                   | -                            | -         | Google      | paid search
+            utm_source=google&utm_medium=cpc&utm_campaign=shopping_de  | -                            | -         | Google      | paid shopping
+            utm_source=google&utm_medium=cpc&utm_campaign=workshop     | -                            | -         | Google      | paid search
+            utm_source=google&utm_medium=cpc&utm_campaign=cross-network | -                           | -         | Google      | cross-network
+            utm_source=amazon&utm_medium=referral                      | -                            | -         | Amazon      | shopping
+            utm_source=chatgpt.com&utm_medium=referral                 | -                            | -         | ChatGPT     | ai
+            utm_source=partner&utm_campaign=eshop                      | -                            | -         | partner     | shopping
+            utm_source=partner&utm_medium=cpm                          | -                            | -         | partner     | display
+            utm_source=partner&utm_medium=cpc                          | https://t.co/                | -         | partner     | paid
+            utm_source=partner&utm_medium=paid-social                  | -                            | -         | partner     | paid social
+            utm_source=partner&utm_medium=organic                      | -                            | -         | partner     | search
+            utm_source=partner&utm_medium=short_video                  | -                            | -         | partner     | video
+            utm_source=partner&utm_medium=web_push                     | -                            | -         | partner     | push
+            utm_source=partner&utm_medium=mobile_app                   | -                            | -         | partner     | push
+            utm_source=partner&utm_medium=qr                           | -                            | instagram | partner     | qr
+            utm_source=partner                                         | https://t.co/                | -         | partner     | partner
+            utm_medium=weekly                                          | https://mail.google.com/     | -         | Gmail       | email
+            utm_source=partner&mc_cid=1                                | -                            | -         | partner     | email
+            utm_source=email&utm_medium=weekly                         | -                            | -         | email       | email
+            utm_source=email&utm_medium=referral                       | -                            | -         | email       | link
+            utm_source=sms&utm_medium=reminder                         | -                            | -         | sms         | sms
+            utm_source=firebase&utm_medium=reminder                    | -                            | -         | firebase    | push
+            utm_source=(direct)&utm_medium=(none)                      | -                            | -         | -           | direct
+            utm_medium=email                                           | https://t.co/                | -         | X           | email
+            utm_medium=organic                                         | https://t.co/                | -         | X           | social
+            utm_medium=cpc                                             | https://www.bing.com/        | -         | Bing        | paid search
+            utm_campaign=shop                                          | https://example.com/         | -         | -           | internal
+            gclid=x                                                    | https://www.youtube.com/     | -         | Google      | paid video
+            gclid=x                                                    | https://a.safeframe.googlesyndication.com/ | - | Google | display
+            gclid=x&utm_medium=display                                 | -                            | -         | Google      | display
+            gclid=x&utm_source=adwords&utm_medium=ppc                  | -                            | -         | adwords     | paid search
+            gclid=x&utm_source=google&utm_medium=organic               | -                            | -         | Google      | paid search
+            gclid=x                                                    | -                            | facebook  | Google      | paid search
+            dclid=x                                                    | -                            | -         | Google      | display
+            ttclid=x                                                   | -                            | -         | TikTok      | paid social";
+        let sources = Sources::built_in();
+        for line in table.lines().skip(1) {
+            let cells = Vec::from_iter(line.split('|').map(str::trim));
+            let [query, referrer, app, source, channel] = cells[..] else { panic!("{line}") };
+            let agent = match app {
+                "facebook" => FACEBOOK,
+                "instagram" => INSTAGRAM,
+                "view" => WEB_VIEW,
+                _ => "",
+            };
+            let app = super::super::agent(agent.as_bytes()).app();
+            let tags = LinkTags::in_query(query.as_bytes());
+            let origin = sources.origin(referrer.as_bytes(), tags, app, "example.com");
+            let actual = String::from_utf8_lossy(origin.source.as_deref().unwrap_or(b"-"));
+            assert_eq!((&*actual, &*origin.channel), (source, channel), "{line}");
         }
     }
 

@@ -14,6 +14,10 @@ enum Meaning {
     Term,
     /// Click id of an advertisement on this source.
     Advertisement(&'static str),
+    /// The same for a banner.
+    Banner(&'static str),
+    /// Id that this source adds to all outgoing links, paid or not.
+    Network(&'static str),
     /// Tag of email software.
     Mail,
     /// Not counted.
@@ -46,7 +50,7 @@ const PARAMETERS: [(&str, Meaning); 63] = [
     ("gclid", Meaning::Advertisement("Google")),
     ("gbraid", Meaning::Advertisement("Google")),
     ("wbraid", Meaning::Advertisement("Google")),
-    ("dclid", Meaning::Advertisement("Google")),
+    ("dclid", Meaning::Banner("Google")),
     ("gad_source", Meaning::Advertisement("Google")),
     ("msclkid", Meaning::Advertisement("Bing")),
     ("yclid", Meaning::Advertisement("Yandex")),
@@ -66,10 +70,9 @@ const PARAMETERS: [(&str, Meaning); 63] = [
     ("oly_anon_id", Meaning::Mail),
     ("ck_subscriber_id", Meaning::Mail),
     ("_kx", Meaning::Mail),
-    // Facebook adds it to all outgoing links, paid or not.
-    ("fbclid", Meaning::Nothing),
-    ("igshid", Meaning::Nothing),
-    ("igsh", Meaning::Nothing),
+    ("fbclid", Meaning::Network("Facebook")),
+    ("igshid", Meaning::Network("Instagram")),
+    ("igsh", Meaning::Network("Instagram")),
     ("gclsrc", Meaning::Nothing),
     ("gad_campaignid", Meaning::Nothing),
     ("srsltid", Meaning::Nothing),
@@ -106,6 +109,9 @@ pub struct LinkTags {
     pub term: Option<String>,
     /// Source of a clicked advertisement.
     pub(super) advertisement: Option<&'static str>,
+    pub(super) is_banner: bool,
+    /// Source that has added its id for any click.
+    pub(super) network: Option<&'static str>,
     pub(super) is_mail: bool,
 }
 
@@ -128,6 +134,11 @@ impl LinkTags {
         [&self.medium, &self.content, &self.term].map(|tag| tag.as_deref().unwrap_or_default())
     }
 
+    /// Returns true if the tags tell a source or a channel, whatever the referrer is.
+    pub(crate) fn names_origin(&self) -> bool {
+        self.source.is_some() || self.medium.is_some() || self.advertisement.is_some() || self.is_mail
+    }
+
     /// Reads a parameter as it is written. Returns true for analytics parameters, which are not part of a page's URL.
     pub fn take(&mut self, name: &str, value: &str) -> bool {
         let name: Cow<'_, str> = if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
@@ -140,12 +151,19 @@ impl LinkTags {
         };
         let text = || Some(value.trim().to_owned()).filter(|value| !value.is_empty());
         match meaning {
-            Meaning::Source => self.source = text(),
-            Meaning::Medium => self.medium = text(),
+            Meaning::Source => self.source = text().filter(|source| source != "(direct)"),
+            Meaning::Medium => {
+                self.medium = text().filter(|medium| medium != "(none)" && medium != "(not set)")
+            }
             Meaning::Campaign => self.campaign = text(),
             Meaning::Content => self.content = text(),
             Meaning::Term => self.term = text(),
             Meaning::Advertisement(source) => self.advertisement = Some(source),
+            Meaning::Banner(source) => {
+                self.advertisement = Some(source);
+                self.is_banner = true;
+            }
+            Meaning::Network(source) => self.network = Some(source),
             Meaning::Mail => self.is_mail = true,
             Meaning::Nothing => {}
         }

@@ -3,7 +3,7 @@
 use super::copies;
 use super::tables::constant_pattern;
 use crate::data::events::event::MAX_DIMENSION_BYTES;
-use crate::data::web::canonical::{self, KeepParams};
+use crate::data::web::canonical::{self, KeepParams, PageParameters};
 use regex::bytes::Regex;
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -92,7 +92,14 @@ pub fn referrer_host(referrer: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Returns the canonical URL of a referrer, if it is another page of the site or of the host of `page`. `page` must be canonical.
-pub fn previous_url(referrer: &[u8], page: &str, site: &str, keep: &KeepParams) -> Option<String> {
+/// `parameters` are those that name the referrer's page.
+pub fn previous_url(
+    referrer: &[u8],
+    page: &str,
+    site: &str,
+    keep: &KeepParams,
+    parameters: &PageParameters,
+) -> Option<String> {
     let is_own = |host: &[u8]| {
         canonical::is_host_of(&String::from_utf8_lossy(host), site) || *host == *host_of(page.as_bytes())
     };
@@ -101,7 +108,7 @@ pub fn previous_url(referrer: &[u8], page: &str, site: &str, keep: &KeepParams) 
         Referrer::Address(address) if is_own(&host_of(&address)) => address,
         _ => return None,
     };
-    let url = canonical::url(site, std::str::from_utf8(&address).ok()?, keep).ok()?.url;
+    let url = parameters.add_to(canonical::url(site, std::str::from_utf8(&address).ok()?, keep).ok()?.url);
     // Browsers tell another host only the origin of a copy.
     let is_origin = url == "/" && str::from_utf8(&host_of(referrer)).is_ok_and(copies::serves_copies);
     (!is_origin && url != page && url.len() <= MAX_DIMENSION_BYTES).then(|| url.into_owned())
@@ -179,7 +186,13 @@ mod tests {
             ("-", "/b", None),
             (&long, "/b", None),
         ] {
-            let previous = previous_url(referrer.as_bytes(), page, "a.example", &KeepParams::default());
+            let previous = previous_url(
+                referrer.as_bytes(),
+                page,
+                "a.example",
+                &KeepParams::default(),
+                &PageParameters::NONE,
+            );
             assert_eq!(previous.as_deref(), expected, "{referrer}");
         }
     }
@@ -248,6 +261,9 @@ mod tests {
     fn the_origin_of_a_copy_is_the_site_but_not_its_home_page() {
         let origin = b"https://a-example.cdn.ampproject.org/";
         assert_eq!(*referrer_host(origin), *b"a.example");
-        assert_eq!(previous_url(origin, "/b", "a.example", &KeepParams::default()), None);
+        assert_eq!(
+            previous_url(origin, "/b", "a.example", &KeepParams::default(), &PageParameters::NONE),
+            None
+        );
     }
 }

@@ -101,6 +101,7 @@ impl Sources {
             "ig" => "instagram",
             "yt" => "youtube",
             "twitter" => "x",
+            "kakaotalk" => "kakao",
             title => title,
         };
         let table = self.table();

@@ -224,8 +224,7 @@ pub fn path(address: &str) -> &str {
     path.trim_end_matches('/')
 }
 
-/// Returns true for the address of a home page.
+/// Returns true for the address of a home page. The address must have only the parameters that name its page.
 pub fn is_home(url: &str) -> bool {
-    // With plain permalinks, WordPress has all its posts at the root.
-    path(url).is_empty() && !url.contains("?p=")
+    path(url).is_empty() && !url.contains('?')
 }

@@ -71,7 +71,7 @@ impl CarriedVisit {
             visit.label(event);
         }
         self.label_recent(event);
-        if event.visitor_hash != 0 && self.visitor != 0 {
+        if event.visitor.is_empty() && self.visitor != 0 {
             // No hash outlasts its day, but two buyers stay two.
             let day = (event.time_ms / DAY_MS) as u64;
             event.visitor_hash =

@@ -1,12 +1,13 @@
 //! Channel and further tags of the link that starts a visit.
 //!
 //! A sale happens on `/thanks`, which the buyer reaches from the checkout. Only the visit's first link tells if an ad or a search has brought
-//! the buyer, so each event of the visit repeats these texts. They have no effect on when a visit starts.
+//! the buyer, so each event of the visit repeats these texts.
 //!
 //! Invariant: binary forms have them at their end. A stored form that ends before them reads as not recorded.
 
 use super::pack::{Packer, Unpacker};
 use super::{VISIT_CHANNEL, VISIT_TAGS, add_dimension, dimension};
+use crate::data::web::enrich::is_paid_channel;
 use bytes::Bytes;
 use tidemark_proto::v1;
 
@@ -43,6 +44,17 @@ impl LinkDetails {
         lines.filter(|(_, line)| !line.is_empty()).map(|(name, line)| (name, self.0.slice_ref(line)))
     }
 
+    /// Returns true if one of two links is an ad, and their channels differ. A channel that was not recorded differs from none.
+    pub(super) fn differs_by_ad(&self, other: &Self) -> bool {
+        let channels = [self.channel(), other.channel()];
+        channels[0] != channels[1] && !channels.contains(&"") && channels.into_iter().any(is_paid_channel)
+    }
+
+    fn channel(&self) -> &str {
+        let line = self.0.split(|&byte| byte == b'\n').next();
+        line.and_then(|line| str::from_utf8(line).ok()).unwrap_or_default()
+    }
+
     pub(super) fn label(&self, event: &mut v1::Event) {
         for (name, value) in self.dimensions() {
             add_dimension(event, name, &value);
@@ -70,6 +82,14 @@ pub(super) fn text<'a>(event: &'a v1::Event, name: &str) -> &'a str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_ad_does_not_end_a_stored_visit_without_a_channel() {
+        let ad = LinkDetails::new("paid search", ["cpc", "", ""]);
+        assert!(ad.differs_by_ad(&LinkDetails::new("search", [""; 3])));
+        assert!(!ad.differs_by_ad(&LinkDetails::new("paid search", [""; 3])));
+        assert!(!ad.differs_by_ad(&LinkDetails::unpack(&mut Unpacker::new(&[]))));
+    }
 
     #[test]
     fn a_text_is_cut_between_letters_and_stays_in_its_dimension() {

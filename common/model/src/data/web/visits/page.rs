@@ -6,7 +6,7 @@ use super::{dimension, is_view};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
-use crate::data::web::enrich::{ERROR, is_provider};
+use crate::data::web::enrich::{ERROR, is_paid_channel, is_provider};
 use bytes::Bytes;
 use std::sync::LazyLock;
 use tidemark_proto::v1;
@@ -91,7 +91,7 @@ impl Link {
         // Users list further providers as internal sources.
         let is_return = place != LinkPlace::Outside
             || referrer.is_some_and(|host| is_provider(host) || channel == "internal");
-        let is_tagged = names_source || channel.starts_with("paid");
+        let is_tagged = names_source || is_paid_channel(channel);
         if is_return && referrer.is_some() && !is_tagged {
             origin.source = Bytes::new();
             channel = DIRECT;

@@ -107,6 +107,9 @@ impl Reader {
             && (first.visit.views > 1 || first.time_ms - time_ms <= CLOCK_ERROR_MS)
         {
             first.before_it().visit.label(event);
+        } else if event.order_sender() == v1::OrderSender::Server {
+            // A program that names no reader, and views no pages itself, is no visitor.
+            event.visitor_hash = 0;
         }
     }
 

@@ -59,8 +59,10 @@ impl Visit {
         if link.is_empty() || link.place != LinkPlace::Outside {
             return false;
         }
-        let Origin { source, campaign, .. } = &link.origin;
-        let is_other = *campaign != self.origin.campaign || (link.is_tagged && *source != self.origin.source);
+        let Origin { source, campaign, details } = &link.origin;
+        // A search engine and its ads have one source.
+        let is_other_origin = *source != self.origin.source || details.differs_by_ad(&self.origin.details);
+        let is_other = *campaign != self.origin.campaign || (link.is_tagged && is_other_origin);
         self.views == 0 || (link.is_campaign && is_other)
     }
 
