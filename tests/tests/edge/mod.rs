@@ -11,6 +11,7 @@ mod real_pages;
 mod rig;
 mod serving;
 mod several;
+mod sources;
 mod spool;
 mod strangers;
 mod tracker;

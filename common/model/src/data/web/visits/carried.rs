@@ -73,7 +73,7 @@ impl CarriedVisit {
             visit.label(event);
         }
         self.label_recent(event);
-        if event.visitor_hash != 0 && self.visitor != 0 {
+        if event.visitor.is_empty() && self.visitor != 0 {
             // No hash outlasts its day, but two buyers stay two.
             let day = timezone.date(EventTime::from_unix_ms(event.time_ms)) as u64;
             event.visitor_hash = if self.keeps_visitor(event.time_ms, timezone) {
