@@ -31,9 +31,11 @@ use std::time::Duration;
 use ticket::{DeliveryError, Ticket};
 use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::blocks::order::IdRule;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::blocks::split::SplitRules;
 use tidemark_model::data::events::event::TimeRules;
+use tidemark_model::data::events::event_ref::EventRef;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
@@ -154,7 +156,8 @@ impl Producer {
     }
 
     /// Sends each event with an id as an order: those with the same site, kind and id count once, whatever their URL and time. Each costs a
-    /// block. By default, a producer ignores ids. An event's field `order` overrides both.
+    /// block. By default, a producer keeps only the ids of the events that [`IdRule`] calls orders, such as purchases and refunds. An event's
+    /// field `order` overrides both.
     #[must_use]
     pub fn with_orders(mut self) -> Self {
         self.sends_orders = true;
@@ -370,7 +373,10 @@ impl Producer {
     /// Converts events into blocks with the next sequence numbers. The numbers stay unused until the blocks are delivered.
     fn seal(&self, mut events: Vec<v1::Event>, sealed_at: EventTime) -> Result<SealedBatch, SendError> {
         for event in events.iter_mut().filter(|event| !event.id.is_empty()) {
-            if !event.order.unwrap_or(self.sends_orders) {
+            let is_order = event.order.unwrap_or_else(|| {
+                self.sends_orders || IdRule::for_event(&EventRef::of(event)) == IdRule::Order
+            });
+            if !is_order {
                 event.id.clear();
             } else if event.order_sender() == v1::OrderSender::Unspecified {
                 event.set_order_sender(v1::OrderSender::Client);

@@ -8,9 +8,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tidemark_model::data::blocks::block::DecodedBlock;
+use tidemark_model::data::blocks::order::IdRule;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::events::event::{TimeRules, visitor_hash};
 use tidemark_model::data::events::event_ref::{self, EventRef};
+use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
@@ -208,7 +210,16 @@ fn own_id(event: &EventRef<'_>) -> Option<Bytes> {
     let hash = Sha256::new().chain_update(b"event id\0").chain_update(site_of(event.site)).chain_update([0]);
     let hash =
         hash.chain_update(event.time_ms.to_le_bytes()).chain_update((event.id.len() as u64).to_le_bytes());
-    Some(first_half(hash.chain_update(event.id).chain_update(event.url)))
+    let mut hash = hash.chain_update(event.id).chain_update(event.url);
+    // An order and its partial refunds can have the same id, URL and time.
+    if IdRule::for_event(event) == IdRule::Order {
+        hash.update([0]);
+        hash.update(event.kind);
+        for (_, cents) in event.values.iter().filter(|(name, _)| *name == REVENUE.as_bytes()) {
+            hash.update(cents.unsigned_abs().to_le_bytes());
+        }
+    }
+    Some(first_half(hash))
 }
 
 fn first_half(hash: Sha256) -> Bytes {

@@ -225,7 +225,7 @@ fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
         r#"an event like {"site": "example.com", "url": "/"}"#,
         |mut json| {
             let site = json.take_site()?.unwrap_or_else(|| post.site.clone());
-            let id = json.take_text("id")?;
+            let id = json.take_id()?;
             let order = json.take_order();
             let dimensions = json
                 .dimensions

@@ -5,10 +5,13 @@ use super::{Asker, add_gaps, is_lasting, pages};
 use crate::admission::{rows_bytes, run_in_place};
 use crate::query::AnswerError;
 use futures::future::{try_join, try_join_all, try_join3};
+use std::collections::BTreeSet;
 use tidemark_model::plan::Plan;
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
-use tidemark_model::query::stories::revenue::{NetRevenue, has_numbers, may_have_sales, sales_queries};
+use tidemark_model::query::stories::revenue::{
+    NetRevenue, Sales, has_numbers, may_have_sales, purchase_goal, sales_queries, sold_kinds,
+};
 use tidemark_proto::v1;
 
 /// Answers a query, less the refunds of `net`. For a goal, `goals` are those of the site up to that one.
@@ -30,10 +33,9 @@ pub(super) async fn answer(
     add_temporary_gaps(&mut probed, &late);
     net.late_amounts.take_if(|_| !has_numbers(&late));
     if has_numbers(&probed) || has_numbers(&late) {
-        if let Some(unnamed) = net.unnamed_refunds.take()
-            && Box::pin(first_with_sales(asker, plan, goals, &mut probed)).await? == goals.last()
-        {
-            net.refunds.push(unnamed);
+        if let Some((goal, earlier)) = goals.split_last().filter(|_| net.depends_on_sales()) {
+            let sales = Box::pin(find_sales(asker, plan, goal, earlier, &mut probed)).await?;
+            net.subtract_by_sales(goal, &sales, asker.schema());
         }
         answer = subtract(asker, &net).await?;
     }
@@ -41,32 +43,56 @@ pub(super) async fn answer(
     Ok(answer)
 }
 
-/// Returns the first goal that has ever had revenue. Adds the gaps of the search to `probed`.
-async fn first_with_sales<'a>(
+/// Returns the sales that decide which refunds lower a goal. Adds the gaps of the search to `probed`.
+async fn find_sales(
     asker: &Asker,
     plan: &Plan,
-    goals: &'a [v1::Goal],
+    goal: &v1::Goal,
+    earlier: &[v1::Goal],
     probed: &mut v1::Answer,
-) -> Result<Option<&'a v1::Goal>, AnswerError> {
+) -> Result<Sales, AnswerError> {
+    let has_purchases = !find_sold_kinds(asker, plan, &purchase_goal(), probed).await?.is_empty();
+    let mut sales = Sales { has_purchases, ..Sales::default() };
+    if has_purchases && goal.url.is_empty() {
+        return Ok(sales);
+    }
+    sales.of_goal = find_sold_kinds(asker, plan, goal, probed).await?;
+    for other in earlier {
+        if sales.of_goal.is_subset(&sales.of_earlier_goals) {
+            break;
+        }
+        sales.of_earlier_goals.extend(find_sold_kinds(asker, plan, other, probed).await?);
+    }
+    Ok(sales)
+}
+
+/// Returns the kinds of the sales that a goal has ever had.
+async fn find_sold_kinds(
+    asker: &Asker,
+    plan: &Plan,
+    goal: &v1::Goal,
+    probed: &mut v1::Answer,
+) -> Result<BTreeSet<String>, AnswerError> {
+    let mut kinds = BTreeSet::new();
+    if !may_have_sales(goal) {
+        return Ok(kinds);
+    }
     let mut query = (*plan.query).clone();
     query.calendar = asker.calendar(query.site.name());
-    for goal in goals {
-        if !may_have_sales(goal) {
-            continue;
-        }
-        let (url, probes) = stored_pattern(asker, query.site.name(), &goal.url).await?;
-        for probe in &probes {
-            add_temporary_gaps(probed, probe);
-        }
-        for sales in sales_queries(&query, &v1::Goal { url, ..goal.clone() }, asker.schema()) {
-            let sales = asker.ask(&sales).await?;
-            if has_numbers(&sales) {
-                return Ok(Some(goal));
-            }
-            add_temporary_gaps(probed, &sales);
-        }
+    let (url, probes) = stored_pattern(asker, query.site.name(), &goal.url).await?;
+    for probe in &probes {
+        add_temporary_gaps(probed, probe);
     }
-    Ok(None)
+    for sales in sales_queries(&query, &v1::Goal { url, ..goal.clone() }, asker.schema()) {
+        let sales = asker.ask(&sales).await?;
+        kinds.extend(sold_kinds(&sales));
+        // Only a page can have further kinds.
+        if goal.url.is_empty() && !kinds.is_empty() {
+            break;
+        }
+        add_temporary_gaps(probed, &sales);
+    }
+    Ok(kinds)
 }
 
 /// Returns true if the answer of the nodes may have added refunds to the revenue.

@@ -12,14 +12,14 @@ use std::sync::Once;
 use tidemark_model::cluster::rates::{Rate, RateLimiter};
 use tidemark_model::data::blocks::order::IdRule;
 use tidemark_model::data::events::json::shortened;
+use tidemark_model::data::events::post::number_as_id;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::{self, OrderSender};
 use tidemark_server::log_throttle::LogThrottle;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed, xxh3_128};
 
-/// Texts that templates and scripts write for a missing id. They would make one order of all.
-const PLACEHOLDERS: [&str; 9] =
-    ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
+pub(crate) use tidemark_model::data::blocks::order::is_placeholder;
+
 /// Senders of one id that an order can have: a browser, a server, and a second device.
 const MAX_SENDERS: usize = 3;
 /// Recent orders whose senders are remembered.
@@ -32,16 +32,8 @@ pub(crate) const ASSIGNED: &str = "post ";
 
 /// Reads the field `id`. Anything but a text or a number is from a sender that has its own use for the name.
 pub(super) fn parse(id: Option<&RawValue>) -> String {
-    let json = id.map_or("", RawValue::get);
-    if json.starts_with(|first: char| first.is_ascii_digit()) {
-        // As written, so that a long number keeps its digits.
-        return json.strip_suffix(".0").unwrap_or(json).to_owned();
-    }
-    if json.starts_with('"') { serde_json::from_str(json).unwrap_or_default() } else { String::new() }
-}
-
-pub(crate) fn is_placeholder(id: &str) -> bool {
-    PLACEHOLDERS.iter().any(|text| id.trim().eq_ignore_ascii_case(text))
+    let Some(id) = id else { return String::new() };
+    number_as_id(id).map_or_else(|| serde_json::from_str(id.get()).unwrap_or_default(), str::to_owned)
 }
 
 impl PostedEvent<'_> {

@@ -16,6 +16,7 @@ mod settings;
 use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::notes::NoteService;
 use crate::committed::history::NodeHistory;
+use crate::committed::past_orders::PastOrders;
 use crate::ingest::acceptance::Acceptance;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::QuotaTracker;
@@ -71,6 +72,7 @@ pub(crate) struct Inner {
     pub(crate) keep_params: KeepParams,
     pub(crate) acceptance: Arc<Acceptance>,
     pub(crate) orders: WaitingOrders,
+    pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: NodeMeter,
     pub(crate) timeout: Duration,

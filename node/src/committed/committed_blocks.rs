@@ -11,6 +11,7 @@ use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::catalog::commit::CommitRecord;
 use tidemark_history::catalog::replacement::DayCoverage;
 use tidemark_history::catalog::{DayHistory, History};
 use tidemark_history::day::DayStart;
@@ -69,12 +70,9 @@ impl CommittedBlocks {
             if earlier.is_some_and(|earlier| Arc::ptr_eq(earlier, day)) {
                 continue;
             }
-            for commit in day.commits() {
-                let known = earlier.map_or(&[][..], |earlier| earlier.bucket(commit.bucket()).commits);
-                if known.iter().all(|known| known.number() != commit.number()) {
-                    for shard in commit.shards() {
-                        blocks.entry(shard).or_default().merge(&commit.coverage(shard));
-                    }
+            for commit in new_commits(earlier.map(Arc::as_ref), day) {
+                for shard in commit.shards() {
+                    blocks.entry(shard).or_default().merge(&commit.coverage(shard));
                 }
             }
             if replaces_unread_commits(earlier.map(Arc::as_ref), day) {
@@ -127,7 +125,19 @@ impl CommittedBlocks {
     }
 }
 
-fn replaces_unread_commits(earlier: Option<&DayHistory>, day: &DayHistory) -> bool {
+/// Returns the commits that a day has got since an earlier version of it.
+pub(super) fn new_commits<'a>(
+    earlier: Option<&'a DayHistory>,
+    day: &'a DayHistory,
+) -> impl Iterator<Item = &'a Arc<CommitRecord>> {
+    day.commits().filter(move |commit| {
+        let known = earlier.map_or(&[][..], |earlier| earlier.bucket(commit.bucket()).commits);
+        known.iter().all(|known| known.number() != commit.number())
+    })
+}
+
+/// Returns true if the replacement of a day includes commits that an earlier version of the day lacks.
+pub(super) fn replaces_unread_commits(earlier: Option<&DayHistory>, day: &DayHistory) -> bool {
     let Some(replacement) = day.replacement() else { return false };
     let Some(earlier) = earlier else { return true };
     earlier.replacement().is_none_or(|known| known.number != replacement.number)

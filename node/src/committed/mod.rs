@@ -5,3 +5,4 @@ pub(crate) mod commit_snapshot;
 pub(crate) mod committed_blocks;
 pub(crate) mod hand_over;
 pub(crate) mod history;
+pub(crate) mod past_orders;

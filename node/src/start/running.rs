@@ -6,6 +6,7 @@ use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::grpc::{Inner, Services};
 use crate::api::http;
 use crate::api::serve::{limits, routes, serve};
+use crate::committed::past_orders::PastOrders;
 use crate::config::NodeConfig;
 use crate::ingest::admission::Admission;
 use crate::ingest::imported_days;
@@ -118,7 +119,14 @@ impl RunningParts {
             run: parts.seed,
         };
         let connect = parts.telemetry.connect(ServerKind::node, Arc::clone(&parts.connect));
+        let past_orders = PastOrders::new(
+            Arc::clone(&storage.history),
+            Arc::clone(&parts.clock),
+            config.retention.raw,
+            config.memory_budget_bytes,
+        );
         let context = TaskContext {
+            past_orders: Arc::new(past_orders),
             view,
             peers: Arc::clone(&router.peers),
             acceptance: Arc::clone(&storage.acceptance),
@@ -182,6 +190,7 @@ impl RunningParts {
             import_times: imported_days::time_rules(config),
             acceptance: storage.acceptance,
             orders: WaitingOrders::default(),
+            past_orders: Arc::clone(&self.context.past_orders),
             clock: Arc::clone(clock),
             metrics: meter.clone(),
             timeout: config.query_timeout,

@@ -2,6 +2,7 @@
 
 use super::JobContexts;
 use crate::committed::history::NodeHistory;
+use crate::committed::past_orders::PastOrders;
 use crate::config::NodeConfig;
 use crate::ingest::acceptance::Acceptance;
 use crate::ingest::admission::Admission;
@@ -29,6 +30,7 @@ pub(crate) struct TaskContext {
     pub(crate) shards: Vec<ShardHandle>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
     pub(crate) history: Arc<NodeHistory>,
+    pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) job_contexts: JobContexts,
     pub(crate) settings: Arc<super::SettingsCache>,
     pub(crate) regions: Arc<Exchange>,

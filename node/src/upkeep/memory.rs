@@ -5,6 +5,7 @@
 
 use super::context::TaskContext;
 use crate::committed::history::NodeHistory;
+use crate::committed::past_orders::PastOrders;
 use crate::ingest::admission::Admission;
 use crate::ingest::quotas::{QuotaTracker, SiteUsage};
 use crate::metrics::NodeMeter;
@@ -48,6 +49,7 @@ pub(super) struct MemoryMonitor {
     shards: Vec<ShardHandle>,
     resources: Arc<ShardResources>,
     history: Arc<NodeHistory>,
+    past_orders: Arc<PastOrders>,
     admission: Arc<Admission>,
     anti_entropy: Arc<AntiEntropy>,
     quotas: Arc<QuotaTracker>,
@@ -71,6 +73,7 @@ impl MemoryMonitor {
             shards: context.shards.clone(),
             resources: Arc::clone(&context.resources),
             history: Arc::clone(&context.history),
+            past_orders: Arc::clone(&context.past_orders),
             admission: Arc::clone(&context.admission),
             anti_entropy: Arc::clone(&context.anti_entropy),
             quotas: Arc::clone(&context.quotas),
@@ -204,7 +207,7 @@ impl MemoryMonitor {
         rows += closed_rows;
         let id_bytes = self.resources.committed_blocks.heap_bytes();
         self.admission.set_id_bytes(id_bytes);
-        let used_bytes = self.update_used(frame_bytes + id_bytes);
+        let used_bytes = self.update_used(frame_bytes + id_bytes + self.past_orders.heap_bytes());
         let up = self.shards.iter().filter(|shard| shard.is_up()).count();
         let meter = &self.meter;
         meter.memory_bytes.set(used_bytes);

@@ -64,6 +64,7 @@ impl BackgroundTasks {
                 let history = Arc::clone(history);
                 async move { history.follow_records().await }
             }),
+            tokio::spawn(Arc::clone(&context.past_orders).follow_commits()),
             tokio::spawn(maintenance::DayMaintainer::new(context).run(stop.clone())),
             tokio::spawn(store_usage::StoreMeter::new(context).run()),
             tokio::spawn(Arc::clone(anti_entropy).run(stop.clone())),

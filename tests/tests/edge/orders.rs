@@ -219,7 +219,7 @@ async fn equal_refunds_of_google_count_apart_and_their_retries_do_not() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_order_counts_once_at_an_edge_and_a_coordinator_whose_own_rule_stays() {
+async fn an_order_counts_once_at_an_edge_and_a_coordinator() {
     let rig = start().await;
     collect(&rig, json!([sale("purchase", "1", "/thanks", 990)])).await;
     until_delivered(&rig, 1).await;
@@ -229,12 +229,12 @@ async fn an_order_counts_once_at_an_edge_and_a_coordinator_whose_own_rule_stays(
     }
     rows.push(sale("donate", "5", "/hook", 990));
     let (_, reply) = http(&rig).post("/v1/events", json!({"site": SITE, "events": rows}).to_string()).await;
-    assert_eq!(json!([reply["accepted"], reply["duplicate"]]), json!([6, 1]));
+    assert_eq!(json!([reply["accepted"], reply["duplicate"]]), json!([6, 2]));
     collect(&rig, json!(["2", "3", "5"].map(|id| sale("purchase", id, "/thanks", 990)))).await;
     until_delivered(&rig, 4).await;
     assert_eq!(
         ask(&rig, "measures=count(purchase)&groupBy=url").await,
-        json!([["/hook", 4], ["/thanks", 2]])
+        json!([["/hook", 3], ["/thanks", 2]])
     );
 }
 

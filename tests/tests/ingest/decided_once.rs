@@ -24,7 +24,7 @@ use tidemark_tests::traffic::history_support::{
 const SHARDS: u32 = 16;
 const HOUR: Duration = Duration::from_secs(3600);
 
-async fn start(nodes: usize, clock: &Arc<TestClock>, change: impl Fn(&mut NodeConfig)) -> Cluster {
+pub(super) async fn start(nodes: usize, clock: &Arc<TestClock>, change: impl Fn(&mut NodeConfig)) -> Cluster {
     Cluster::start(nodes, SHARDS, clock.clone(), |node, coordinator| {
         quick(node, coordinator);
         node.replication = Replication::DEFAULT;
@@ -39,13 +39,13 @@ async fn restart(cluster: &mut Cluster, node: usize, change: impl FnOnce(&mut No
     cluster.until_history_is_read().await;
 }
 
-async fn commit(cluster: &Cluster, clock: &TestClock) {
+pub(super) async fn commit(cluster: &Cluster, clock: &TestClock) {
     advance(clock, 10 * MINUTE);
     cluster.until_committed().await;
 }
 
 /// Returns the numbers of accepted, repeated and rejected events.
-async fn post(cluster: &Cluster, body: &Value) -> (u64, u64, usize) {
+pub(super) async fn post(cluster: &Cluster, body: &Value) -> (u64, u64, usize) {
     let (status, reply) = cluster.http.post("/v1/events", body.to_string()).await;
     assert_eq!(status, 200, "{reply}");
     let number = |name: &str| reply[name].as_u64().unwrap();

@@ -4,6 +4,7 @@ pub(crate) mod decided_once;
 mod identities;
 mod imports;
 mod load;
+mod orders;
 mod refused;
 mod repeated_posts;
 mod wrong_clocks;

@@ -4,11 +4,13 @@ use super::{BACKOFF, HistoryError, NodeHistory};
 use crate::committed::commit_snapshot::CommitSnapshot;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tidemark_history::catalog::CoverageError;
+use tidemark_history::catalog::replacement::DayCoverage;
+use tidemark_history::catalog::{CoverageError, DayHistory, DayRecord};
 use tidemark_history::day::DayStart;
 use tidemark_history::jobs::{JobError, restore_coverage};
-use tidemark_history::store::retry::RetryError;
+use tidemark_history::store::retry::{RetryError, RetryPolicy, retry};
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_server::work;
 use tokio::time::Instant;
 
 /// Attempts to load a day that is replaced or dropped meanwhile.
@@ -81,6 +83,42 @@ impl NodeHistory {
             self.hand_over.apply_commits(with_day).await;
         }
         Err(HistoryError::Outdated)
+    }
+
+    /// Returns the coverage of a day's replaced commits, or `None` if it is damaged beyond repair. The catalog's cache does not get it, because a
+    /// month of days that are needed once would fill that cache.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub(crate) async fn read_coverage_once(
+        &self,
+        day: &DayHistory,
+    ) -> Result<Option<DayCoverage>, HistoryError> {
+        let mut read = self.fetch_coverage(day).await;
+        if read.as_ref().is_err_and(is_lasting) {
+            self.restore(day.start()).await?;
+            read = self.fetch_coverage(day).await;
+        }
+        match read {
+            Err(error) if is_lasting(&error) => {
+                tracing::error!(%error, day = %day.start(), "cannot load the coverage of a day");
+                Ok(None)
+            }
+            read => Ok(read?),
+        }
+    }
+
+    async fn fetch_coverage(&self, day: &DayHistory) -> Result<Option<DayCoverage>, CoverageError> {
+        let Some(segment) = day.record().and_then(DayRecord::coverage).cloned() else { return Ok(None) };
+        let policy = RetryPolicy { give_up: Some(BACKOFF.most), ..self.retry() };
+        let stopped = self.shutdown.clone().cancelled_owned();
+        let bytes = retry(&policy, stopped, || self.store.get(&segment.path)).await?;
+        let shard_count = self.shards.get();
+        work::run(move || {
+            let coverage = DayCoverage::decode(shard_count, &segment, &bytes);
+            Ok(Some(coverage.map_err(|fault| fault.at(&segment.path))?))
+        })
+        .await
     }
 
     fn journaled_days(&self) -> BTreeSet<DayStart> {

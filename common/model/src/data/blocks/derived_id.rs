@@ -73,6 +73,16 @@ impl ProducerId {
         Self::derived(VOTES | winner)
     }
 
+    /// Returns true if the sequence numbers of this producer are the votes of a contest.
+    pub(super) const fn has_votes(self) -> bool {
+        self.has_derived_ids() && self.as_u128() as u64 >= VOTES
+    }
+
+    /// Returns true if the blocks of this producer record that a row has counted an order.
+    pub(super) const fn has_order_records(self) -> bool {
+        self.has_derived_ids() && self.as_u128() as u64 / PRODUCERS == ORDER_RECORDS / PRODUCERS
+    }
+
     /// Returns true if the blocks of this producer have won a contest.
     pub(super) const fn has_winners(self) -> bool {
         self.has_derived_ids() && self.as_u128() as u64 / PRODUCERS == ORDERS / PRODUCERS

@@ -9,18 +9,27 @@
 //! 4. Only then are the other copies acknowledged. Most are duplicates, and a few have something to add (`claim`).
 //!
 //! Votes are blocks without events, so they are journaled, replicated and committed like all others. A node keeps nothing else: after any
-//! fault, the sender's retry continues from the votes, at any node.
+//! fault, the sender's retry continues from the votes, at any node. Shards forget votes after a few days, so each node also keeps the
+//! [`Outcomes`] of older contests.
+//!
+//! A refund is an order of its own kind, and may have the id of the order that it refunds. Refunds with one id and different amounts all count
+//! (`claim`), and each is stored with the kind of its order (`order_kind`).
 
 mod claim;
 mod copy;
 mod id_rule;
+mod order_kind;
+mod outcomes;
 pub mod stored;
 #[cfg(test)]
 mod tests;
 mod vote;
 
 pub use copy::{BallotBox, OrderCopy, Step};
-pub use id_rule::IdRule;
+pub(crate) use id_rule::effective_id;
+pub use id_rule::{IdRule, is_placeholder};
+pub use order_kind::KindLookup;
+pub use outcomes::Outcomes;
 
 use crate::data::blocks::block::{BlockId, ColumnsRef, ProducerId};
 use crate::data::events::event::check_value;

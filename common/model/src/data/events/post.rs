@@ -223,6 +223,15 @@ impl<'a> JsonEvent<'a> {
         self.take(name).map_or(Ok(String::new()), |raw| text(name, raw))
     }
 
+    /// Removes the field `id`, and returns it as a text.
+    ///
+    /// # Errors
+    /// If it is an array or an object.
+    pub fn take_id(&mut self) -> Result<String, WrongValue> {
+        let Some(raw) = self.take("id") else { return Ok(String::new()) };
+        number_as_id(raw).map_or_else(|| text("id", raw), |id| Ok(id.to_owned()))
+    }
+
     /// Removes the field `site`, and returns it if it is set.
     ///
     /// # Errors
@@ -267,6 +276,12 @@ fn not_finite_values(element: &str) -> Option<Vec<String>> {
 
 fn is_null(raw: &RawValue) -> bool {
     raw.get() == "null"
+}
+
+/// Returns an id that is a number as it was written, so that a long one keeps its digits. Returns `None` for any other value.
+pub fn number_as_id(id: &RawValue) -> Option<&str> {
+    let json = id.get();
+    json.starts_with(|first: char| first.is_ascii_digit()).then(|| json.strip_suffix(".0").unwrap_or(json))
 }
 
 fn text(field: &str, raw: &RawValue) -> Result<String, WrongValue> {

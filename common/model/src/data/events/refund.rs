@@ -5,6 +5,8 @@ use crate::data::schema::REVENUE;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+/// Kind of the orders that a refund belongs to, unless it names another kind.
+pub(crate) const PURCHASE: &str = "purchase";
 /// Names that shops and webhooks have for a refund. A request for one is none.
 const NAMES: &str = "refund,refunds,refunded,order refund,order refunded,purchase refund,purchase refunded,payment refunded,charge refunded,\
     partial refund,refund issued,refund created,refunds create";
@@ -20,6 +22,12 @@ pub(crate) const COMMON_TEXTS: [&str; 2] = ["efund", "EFUND"];
 /// Returns true for the kind of a refund.
 pub fn is_refund(kind: &str) -> bool {
     KINDS.contains(kind) || PREFIXES.into_iter().any(|prefix| kind.starts_with(prefix))
+}
+
+/// Returns the kind of a refund for an order of this kind, such as `refund:donate`. Returns `None` if a plain refund says the same, or if the
+/// kind would be too long.
+pub(crate) fn named_refund_kind(order_kind: &str) -> Option<String> {
+    Some(format!("refund:{order_kind}")).filter(|kind| order_kind != PURCHASE && kind.len() <= MAX_KIND_BYTES)
 }
 
 /// Returns true for the kind of an event that only adds an amount to an earlier one, or takes it back.

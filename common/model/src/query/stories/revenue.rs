@@ -1,6 +1,10 @@
 //! Revenue less refunds.
 //!
 //! Nodes only add, and a refund has its amount in the same value as a sale. So refunds are a second sum, which only ranges with some need.
+//!
+//! A refund of the kind `refund:donate` belongs to the sales of the kind `donate`. A plain refund belongs to those of the kind `purchase`. The
+//! goal for a kind loses all refunds of that kind. The goal for a page loses them if it is the site's first goal with such sales. On a site that
+//! has never had a purchase, plain refunds lower the first goal with any sales.
 
 use super::conversions::goal_filters;
 use super::{
@@ -8,16 +12,21 @@ use super::{
     with_all_rows,
 };
 use crate::data::blocks::order::IdRule;
-use crate::data::events::refund::{COMMON_TEXTS, KINDS, PREFIXES, amount_kind, is_refund};
+use crate::data::events::refund::{
+    COMMON_TEXTS, KINDS, PREFIXES, PURCHASE, amount_kind, is_amount, is_refund,
+};
 use crate::data::schema::{Aggregate, REVENUE, Schema};
 use crate::pages::{Days, FactSource};
 use crate::query::{MAX_LIMIT, Query, kind_filter_name, split_ratio};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1;
 use v1::value::Kind;
 
 /// Sum of the stored amounts.
 pub(super) const AMOUNTS: &str = "sum(revenue_cents)";
+
+/// Limit of the kinds of sales that one page has. Those with the most revenue come first.
+const MAX_SOLD_KINDS: u32 = 50;
 
 /// Query with a measure that refunds lower.
 #[derive(Debug)]
@@ -27,10 +36,21 @@ pub struct NetRevenue {
     revenue: &'static str,
     /// Queries for the amounts to subtract. A sum that includes refunds has their query twice.
     pub refunds: Vec<v1::Query>,
-    /// Set for a goal: the query for the refunds that name no kind. They lower only the site's first goal [with sales](sales_queries).
-    pub unnamed_refunds: Option<v1::Query>,
+    /// Set for a goal: the filters besides the goal. They select the refunds that [depend on the site's sales](Self::subtract_by_sales).
+    goal_filters: Option<Vec<v1::Filter>>,
     /// Set for the goal of a kind: the query for the amounts that came after their orders had counted. They are added.
     pub late_amounts: Option<v1::Query>,
+}
+
+/// The sales that a site has ever had, as far as they decide which refunds lower a goal.
+#[derive(Debug, Default)]
+pub struct Sales {
+    /// True if an event of the kind `purchase` has had an amount.
+    pub has_purchases: bool,
+    /// Kinds of the goal's sales. The goal for a kind needs them only on a site without purchases.
+    pub of_goal: BTreeSet<String>,
+    /// Kinds of the sales of all goals that were added before it.
+    pub of_earlier_goals: BTreeSet<String>,
 }
 
 /// Refunded amounts of the range and of the earlier one, by time and groups.
@@ -62,8 +82,7 @@ impl NetRevenue {
         // A goal's page may have refunds, which `revenue_cents` must not add.
         let Some(mut net) = Self::new(events, AMOUNTS) else { return Self::for_query(events, schema) };
         let dimension = kind_filter_name(schema);
-        let unnamed = [filters.clone(), vec![filter_by(dimension, KINDS.iter())]].concat();
-        net.unnamed_refunds = Some(with_all_rows(net.amounts(unnamed)));
+        net.goal_filters = Some(filters.clone());
         if goal.url.is_empty() {
             let late = [filters.clone(), vec![filter_by(dimension, [amount_kind(&goal.kind)])]].concat();
             net.late_amounts = Some(with_all_rows(net.amounts(late)));
@@ -90,9 +109,36 @@ impl NetRevenue {
             asked: query.clone(),
             revenue,
             refunds: Vec::new(),
-            unnamed_refunds: None,
+            goal_filters: None,
             late_amounts: None,
         })
+    }
+
+    /// Returns true for the revenue of a goal, which needs [`subtract_by_sales`](Self::subtract_by_sales) if the range has refunds.
+    pub const fn depends_on_sales(&self) -> bool {
+        self.goal_filters.is_some()
+    }
+
+    /// Subtracts the refunds that belong to a goal because of the sales that the site has had.
+    pub fn subtract_by_sales(&mut self, goal: &v1::Goal, sales: &Sales, schema: &Schema) {
+        let Some(filters) = self.goal_filters.take() else { return };
+        let is_page = !goal.url.is_empty();
+        let first_here: Vec<&String> = sales.of_goal.difference(&sales.of_earlier_goals).collect();
+        let has_plain_refunds = match (sales.has_purchases, is_page) {
+            (true, false) => goal.kind == PURCHASE,
+            (true, true) => first_here.iter().any(|kind| *kind == PURCHASE),
+            (false, _) => sales.of_earlier_goals.is_empty() && !sales.of_goal.is_empty(),
+        };
+        let mut kinds: Vec<String> = KINDS.iter().filter(|_| has_plain_refunds).cloned().collect();
+        if is_page {
+            // `for_goal` has subtracted the amounts that corrections take back on this page.
+            for prefix in PREFIXES.into_iter().filter(|prefix| !is_amount(prefix)) {
+                kinds.extend(first_here.iter().map(|kind| format!("{prefix}{kind}")));
+            }
+        }
+        if !kinds.is_empty() {
+            self.subtract(filters, filter_by(kind_filter_name(schema), kinds));
+        }
     }
 
     /// Subtracts the refunds that the query's own filters select.
@@ -261,8 +307,19 @@ pub fn may_have_sales(goal: &v1::Goal) -> bool {
     !goal.url.is_empty() || IdRule::new(&goal.kind, Some(1), None) == IdRule::Order
 }
 
-/// Returns queries of which one [has numbers](has_numbers) if a goal has ever had a sale. With a shorter range, days would not add up.
-/// The first one mostly settles it, and its answer lasts for a day.
+/// Returns a goal for the kind `purchase`, whose sales matter even if the site has no such goal.
+pub fn purchase_goal() -> v1::Goal {
+    v1::Goal { kind: PURCHASE.to_owned(), ..v1::Goal::default() }
+}
+
+/// Returns the kinds that have sales in the answer to one of the [`sales_queries`]. A late amount stands for the kind of its order.
+pub fn sold_kinds(answer: &v1::Answer) -> impl Iterator<Item = String> {
+    let kinds = answer.rows.iter().filter(|row| row.values.iter().any(is_nonzero)).map(|row| text(row, 0));
+    kinds.map(|kind| kind.strip_prefix("amount:").unwrap_or(kind).to_owned())
+}
+
+/// Returns queries for the kinds of all sales that a goal has ever had. If they covered only the asked range, a refund could lower one goal in a
+/// day and another one in the week of that day. The answers to the first and the last query last for a day.
 pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Query; 3] {
     let source = FactSource::new(query.site.name(), schema, query.calendar.clone(), query.as_of);
     let week = source.range(Days::Week);
@@ -272,6 +329,8 @@ pub fn sales_queries(query: &Query, goal: &v1::Goal, schema: &Schema) -> [v1::Qu
         from: range.start.to_string(),
         to: range.end.to_string(),
         measures: vec![AMOUNTS.to_owned()],
+        group_by: vec![kind_filter_name(schema).to_owned()],
+        limit: MAX_SOLD_KINDS,
         filters: sales_filters(goal, schema),
         ..v1::Query::default()
     })

@@ -11,13 +11,15 @@ use crate::ingest::refusal::{empty_ack, refuse};
 use crate::replication::router::AdmittedBlock;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::day::DayStart;
 use tidemark_model::data::blocks::block::BlockId;
-use tidemark_model::data::blocks::order::{BallotBox, OrderCopy, Step};
+use tidemark_model::data::blocks::order::{BallotBox, OrderCopy, Outcomes, Step};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Identities in one search for orders without a vote. Each order has two for each shard.
 const IDS_AT_ONCE: usize = 32_768;
@@ -59,7 +61,7 @@ impl WaitingOrders {
     }
 }
 
-/// Copy on its way.
+/// A copy of an order, with what the node has found out about it so far.
 struct Voter {
     order: AdmittedOrder,
     /// Identities under which other copies were found.
@@ -132,8 +134,15 @@ impl Inner {
             .into_iter()
             .map(|order| Voter { order, stored: Vec::new(), is_overdue: false, ack: None })
             .collect();
-        for voters in voters.chunks_mut(BLOCKS_AT_A_TIME / 2) {
-            self.vote(voters).await;
+        // A refund looks for its order, which may have arrived together with it.
+        voters.sort_by_cached_key(|voter| voter.order.copy.is_plain_refund());
+        let first_refund = voters.partition_point(|voter| !voter.order.copy.is_plain_refund());
+        let (sales, refunds) = voters.split_at_mut(first_refund);
+        for voters in sales.chunks_mut(BLOCKS_AT_A_TIME / 2).chain(refunds.chunks_mut(BLOCKS_AT_A_TIME / 2)) {
+            match self.load_past(voters).await {
+                Ok(past) => self.vote(voters, &past).await,
+                Err(refusal) => open(voters).for_each(|voter| voter.refuse(&refusal)),
+            }
         }
         let acks: Vec<v1::BlockAck> = voters.into_iter().filter_map(|voter| voter.ack).collect();
         if let Some(refusal) = acks.iter().find_map(|ack| ack.refused.as_ref())
@@ -144,16 +153,44 @@ impl Inner {
         acks
     }
 
+    /// Returns the outcomes of the past days in which other copies of these orders may have counted.
+    async fn load_past(&self, voters: &[Voter]) -> Result<Vec<Arc<Outcomes>>, v1::Refusal> {
+        let own_days = voters.iter().map(|voter| DayStart::containing(voter.order.copy.time())).collect();
+        match timeout(self.router.timeout, self.past_orders.load(&own_days)).await {
+            Ok(past) => past.map_err(|error| unchecked(&error.to_string())),
+            Err(_) => Err(unchecked("the orders of past days are still being read")),
+        }
+    }
+
+    /// Tells each plain refund the kind of the order that has its id.
+    async fn find_refunded_orders(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
+        let mut refunds = Vec::new();
+        for voter in open(voters).filter(|voter| voter.order.copy.is_plain_refund()) {
+            refunds.push((voter.order.copy.kind_lookup(), voter));
+        }
+        let places = refunds.iter().flat_map(|(lookup, _)| lookup.ballot_boxes()).collect();
+        let routing = Arc::clone(&self.router.routing.borrow());
+        let votes = self.ask_owners(&routing, &places, past).await;
+        for (lookup, voter) in refunds {
+            match lookup.find(|place| votes.get(place)) {
+                Ok(Some(kind)) => voter.order.copy.note_order_kind(&kind),
+                Ok(None) => {}
+                Err(reason) => voter.refuse(&unchecked(reason)),
+            }
+        }
+    }
+
     /// Gives each copy its outcome.
-    async fn vote(&self, voters: &mut [Voter]) {
+    async fn vote(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
         let mut won_ties = Contests::new();
-        self.find_unvoted(voters).await;
+        self.find_refunded_orders(voters, past).await;
+        self.find_unvoted(voters, past).await;
         for _ in 0..MAX_STEPS {
             self.find_overdue(voters).await;
             let contests = open(voters).map(|voter| voter.order.copy.ballot_box()).collect();
             let shared = open(voters).filter(|voter| self.regions.shares_site(&voter.order.copy.site()));
             let shared = shared.map(|voter| voter.order.copy.ballot_box()).collect();
-            let mut votes = self.read_votes(&contests, &mut won_ties).await;
+            let mut votes = self.read_votes(&contests, past, &mut won_ties).await;
             self.add_foreign_votes(&mut votes, &shared).await;
             let (mut writes, has_waiting) = self.decide(voters, &votes);
             if writes.is_empty() && has_waiting {
@@ -259,15 +296,17 @@ impl Inner {
     }
 
     /// Searches all shards for orders that are stored without a vote. Once no journal can have any, that takes no call.
-    async fn find_unvoted(&self, voters: &mut [Voter]) {
+    async fn find_unvoted(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
         let since = self.clock.now().minus(self.rules.times.accept_late);
         let is_recent = self.acceptance.scopes().has_unvoted_since(since);
         let lookup = if is_recent { Lookup::AllOwners } else { Lookup::Commits };
         for voters in voters.chunks_mut(IDS_AT_ONCE / 2 / self.rules.shards.get() as usize) {
             let mut searches = Vec::new();
             for voter in open(voters) {
-                let ids =
-                    voter.order.copy.possible_ids().chain(voter.order.numbered.iter().copied()).collect();
+                let mut ids: Vec<BlockId> = voter.order.copy.possible_ids().collect();
+                let contest = voter.order.copy.ballot_box();
+                voter.stored.extend(past.iter().flat_map(|day| day.find_unvoted(contest, &ids)));
+                ids.extend(&voter.order.numbered);
                 searches.push((voter, ids));
             }
             self.find_stored(searches, lookup).await;

@@ -14,7 +14,7 @@ use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_history::ties::break_tie;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::data::blocks::coverage::Coverage;
-use tidemark_model::data::blocks::order::BallotBox;
+use tidemark_model::data::blocks::order::{BallotBox, Outcomes};
 use tidemark_proto::v1;
 use tokio::time::timeout;
 
@@ -61,10 +61,15 @@ impl Votes {
 }
 
 impl Inner {
-    /// Reads the votes of this region. `won_ties` keeps the store's verdicts for the next read.
-    pub(super) async fn read_votes(&self, contests: &Contests, won_ties: &mut Contests) -> Votes {
+    /// Reads the votes of this region, for copies that take part in these contests. `won_ties` keeps the store's verdicts for the next read.
+    pub(super) async fn read_votes(
+        &self,
+        contests: &Contests,
+        past: &[Arc<Outcomes>],
+        won_ties: &mut Contests,
+    ) -> Votes {
         let routing = Arc::clone(&self.router.routing.borrow());
-        let mut votes = self.ask_owners(&routing, contests).await;
+        let mut votes = self.ask_owners(&routing, contests, past).await;
         if routing.is_tied() {
             let undecided = votes.undecided(contests);
             won_ties.extend(self.break_ties(&undecided - won_ties).await);
@@ -108,16 +113,26 @@ impl Inner {
         for (&shard, blocks) in asked {
             contests.extend(blocks.producers().map(|producer| BallotBox { shard, producer }));
         }
-        let votes = self.read_votes(&contests, &mut Contests::new()).await;
+        // The other region has the commits of past days itself.
+        let votes = self.read_votes(&contests, &[], &mut Contests::new()).await;
         let incomplete = votes.doubts.keys().map(|contest| contest.shard.get()).collect();
         v1::BlockSet { incomplete, ..write_blocks(&votes.by_shard, self.rules.shards) }
     }
 
-    async fn ask_owners(&self, routing: &ShardRouting, contests: &Contests) -> Votes {
+    /// Returns the votes that the owners have, together with the last votes of past days.
+    pub(super) async fn ask_owners(
+        &self,
+        routing: &ShardRouting,
+        contests: &Contests,
+        past: &[Arc<Outcomes>],
+    ) -> Votes {
         let mut votes = Votes::default();
         let mut by_owner: BTreeMap<&Member, Contests> = BTreeMap::new();
         for &contest in contests {
-            votes.by_shard.entry(contest.shard).or_default();
+            let known = votes.by_shard.entry(contest.shard).or_default();
+            for day in past {
+                day.add_votes(contest, known);
+            }
             for owner in routing.placement.writers(contest.shard) {
                 by_owner.entry(owner).or_default().insert(contest);
             }

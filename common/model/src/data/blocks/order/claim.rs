@@ -1,7 +1,8 @@
 //! The facts that a copy of an order states in its votes, and its fate if another copy wins.
 //!
 //! A loser never sees the winner's event, which is in another shard or in the store. So a claim has all that the loser needs to tell if it is
-//! a mere duplicate: it is not if it has the only amount, is of another reader, or came with a token and says something else.
+//! a mere duplicate. It is more than that if it has the only amount, is of another reader, refunds another amount, or came with a token and
+//! contradicts the winner.
 
 use super::vote::CLAIM_BITS;
 use crate::data::blocks::sharding::ShardCount;
@@ -21,6 +22,9 @@ const BUCKET_MS: i64 = BUCKET_SECONDS as i64 * 1_000;
 /// Amounts from here on are only hashes, which can be compared but not corrected.
 pub(super) const HASHED_CENTS: u32 = 1 << (HASH_BITS - CURRENCY_BITS - 1);
 
+/// Stands for the amount of an order that is stored without a vote.
+const UNKNOWN_AMOUNT: Detail = Detail::Amount { cents: HASHED_CENTS, currency: 0 };
+
 /// Summary of a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
@@ -37,9 +41,11 @@ pub(super) struct Claim {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A row without the field `order`. Among themselves, such rows are duplicates only if URL and time are equal too.
+    /// A conversion that came as a row. Two such rows are duplicates only if their URL and time are equal too.
     Row,
+    /// A server has posted the copy to an edge, or it is an order that came as a row or from a client.
     Server,
+    /// A browser has posted the copy to an edge.
     Page,
 }
 
@@ -71,6 +77,8 @@ pub(super) enum Contest {
     Twin { origin: Origin, is_known: bool },
     /// Other readers have the same id, and the winner counts for this one.
     Reader(u64),
+    /// A refund with the same id has another amount, and the winner counts as a further partial refund.
+    Refund { cents: u32 },
 }
 
 /// Fate of a copy that has lost a contest.
@@ -119,6 +127,7 @@ impl Contest {
             Self::Token => 3,
             Self::Twin { origin, .. } => 4 + origin as u64,
             Self::Reader(hash) => 1 << HASH_BITS | hash,
+            Self::Refund { cents } => 2 << HASH_BITS | cents as u64,
         }
     }
 }
@@ -126,8 +135,7 @@ impl Contest {
 impl Claim {
     /// Returns the claim of an order that is stored without a vote. Its token and amount are unknown, so later copies add nothing.
     pub(super) const fn without_vote(shard: u32, bucket: u16, origin: Origin) -> Self {
-        let detail = Detail::Amount { cents: HASHED_CENTS, currency: 0 };
-        Self { shard, bucket, origin, has_token: true, is_backdated: false, detail }
+        Self { shard, bucket, origin, has_token: true, is_backdated: false, detail: UNKNOWN_AMOUNT }
     }
 
     pub(super) const fn has_amount(self) -> bool {
@@ -190,6 +198,22 @@ impl Claim {
         }
     }
 
+    /// Returns the fate of this copy of a refund. The partial refunds of an order often all have its id, so the amount tells them apart.
+    pub(super) fn refund_fate(self, contest: Contest, winner: Self) -> Fate {
+        if let (Detail::Amount { cents, .. }, Detail::Amount { cents: counted, .. }) =
+            (self.detail, winner.detail)
+            && cents != counted
+            && winner.detail != UNKNOWN_AMOUNT
+        {
+            return Fate::Enters(Contest::Refund { cents });
+        }
+        match self.fate(contest, winner) {
+            // The amounts are equal, so the winner only lacks the currency. No kind can take a refund back to correct that.
+            Fate::Enters(Contest::Correction { cents: 1.., .. }) => Fate::Duplicate,
+            fate => fate,
+        }
+    }
+
     /// Returns the fate of this copy if `winner` has won the contest.
     pub(super) fn fate(self, contest: Contest, winner: Self) -> Fate {
         if self.has_token
@@ -227,18 +251,25 @@ impl Claim {
         }
     }
 
-    /// Returns the contest in which this copy, which has a token, prevails over one without; `None` if they agree.
+    /// Returns the contest in which this copy, which has a token, prevails over a copy without one. Returns `None` if it has no objection.
     fn objection(self, stranger: Self) -> Option<Contest> {
-        if stranger.is_backdated {
-            // A late retry is backdated itself. It must not add in another contest what its first attempt has counted.
-            let is_same = self.is_backdated && (!self.has_amount() || self.detail == stranger.detail);
-            return (!is_same).then_some(Contest::Token);
+        let agrees = match (self.detail, stranger.detail) {
+            (Detail::Amount { cents, currency: 0 }, Detail::Amount { cents: theirs, .. }) => cents == theirs,
+            _ => self.has_amount() && self.detail == stranger.detail,
+        };
+        // A phone that was offline reports its order late, but with the right amount.
+        if agrees {
+            return None;
         }
-        let Detail::Amount { cents: own_cents, currency: own_currency } = self.detail else { return None };
+        if stranger.is_backdated {
+            // A stranger must not hide an order in the past. But a late retry is backdated itself, and must not count beside its first attempt.
+            let may_be_retry = self.is_backdated && !self.has_amount();
+            return (!may_be_retry).then_some(Contest::Token);
+        }
+        let Detail::Amount { currency: own_currency, .. } = self.detail else { return None };
         let Detail::Amount { cents, currency } = stranger.detail else { return None };
-        if cents == own_cents && (currency == own_currency || own_currency == 0) {
-            None
-        } else if cents < HASHED_CENTS && (currency == own_currency || currency == 0) {
+        // A claim has only hashes of a currency and of a huge amount, and a hash cannot be taken back.
+        if cents < HASHED_CENTS && (currency == own_currency || currency == 0) {
             Some(Contest::Correction { cents, has_currency: currency != 0 })
         } else {
             Some(Contest::Token)

@@ -1,6 +1,10 @@
-//! The way of one copy of an order, from its block to its outcome. The node reads and writes; this file decides.
+//! Takes one copy of an order from its block to its outcome.
+//!
+//! The node reads the votes of the copy's contest, and calls [`OrderCopy::next`]. That returns a [`Step`], which the node carries out before it
+//! reads again. All decisions are made here, so they can be tested without a cluster.
 
 use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
+use super::order_kind::{KindLookup, spell, spelling_place};
 use super::stored::amount_kinds;
 use super::vote::{RowNote, Tally, Vote, tally};
 use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
@@ -9,7 +13,7 @@ use crate::data::blocks::coverage::Coverage;
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::blocks::split::columns_for_events;
-use crate::data::events::refund::is_refund;
+use crate::data::events::refund::{KINDS, is_refund, named_refund_kind};
 use crate::data::schema::REVENUE;
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{self, MAX_URL_BYTES};
@@ -36,6 +40,8 @@ pub struct OrderCopy {
     sent: v1::Block,
     columns: v1::Columns,
     event: v1::Event,
+    /// Kind under which a refund is stored, if it has the id of an order that is no purchase.
+    named_kind: Option<String>,
     claim: Claim,
     contest: Contest,
     /// Last vote in this contest that all owners have.
@@ -59,12 +65,17 @@ pub struct BallotBox {
 }
 
 impl BallotBox {
+    /// Returns the place of the contest whose winner gets this sequence number.
+    pub(super) fn for_winner(seq: u64, shards: ShardCount) -> Self {
+        Self { shard: shards.shard_of(seq), producer: ProducerId::for_votes(seq) }
+    }
+
     /// Returns true if the winner is stored, so that no vote can change the outcome.
     pub fn is_closed(self, known: &Coverage) -> bool {
         self.seqs(known).filter_map(Vote::from_seq).any(Vote::is_stored)
     }
 
-    fn seqs(self, known: &Coverage) -> impl Iterator<Item = u64> {
+    pub(super) fn seqs(self, known: &Coverage) -> impl Iterator<Item = u64> {
         known.seqs(self.producer).take(MAX_VOTES)
     }
 }
@@ -76,7 +87,7 @@ pub enum Step {
     Write(v1::Block),
     /// Store the copy. That is its last step.
     Store {
-        /// Its event, whose acknowledgement is that of the copy, and perhaps a record. They are written together.
+        /// Its event, whose acknowledgement is that of the copy, and perhaps blocks without events. They are written together.
         blocks: Vec<v1::Block>,
         /// Vote that tells the other copies, once those blocks are written.
         then: Option<v1::Block>,
@@ -90,7 +101,7 @@ pub enum Step {
 }
 
 impl OrderCopy {
-    /// Reads the block of an edge or a client; `None` if it is not an order, or is malformed. `has_token` is true if its stream has one.
+    /// Reads the block of an edge or a client. Returns `None` if it is not an order, or is malformed. `has_token` is true if its stream has one.
     ///
     /// The identity is derived from the block's site, so no sender can take that of another site's order.
     pub fn from_block(sent: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
@@ -114,7 +125,7 @@ impl OrderCopy {
         Some(copy)
     }
 
-    /// Reads a block that a node has made of rows; `None` if it is not an order.
+    /// Reads a block that a node has made of rows. Returns `None` unless it is an order or a conversion with an id.
     pub fn from_row(block: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
         let producer = ProducerId::from_wire(&block.producer)?;
         if block.event_count != 1 || !producer.has_single_events() {
@@ -123,11 +134,10 @@ impl OrderCopy {
         let mut copy =
             Self::read(block, block.seq.max(1), shards).filter(|copy| copy.rule().is_voted_on())?;
         copy.claim.has_token = has_token || copy.columns.order_sender() == OrderSender::Token;
-        if copy.columns.order.is_none() {
+        // A conversion is an event with an id like any other row. It votes only so that it can join its copy from a page.
+        if copy.rule() == IdRule::Conversion {
             copy.claim.origin = Origin::Row;
-            if !copy.claim.has_amount() {
-                copy.claim.detail = copy.row_detail();
-            }
+            copy.claim.detail = copy.row_detail();
             copy.note = Some(RowNote::new(copy.claim.pack(), producer));
         }
         Some(copy)
@@ -156,6 +166,7 @@ impl OrderCopy {
             sent: sent.clone(),
             columns: v1::Columns::decode(sent.columns.clone()).ok()?,
             event,
+            named_kind: None,
             claim,
             contest: Contest::Order,
             written: None,
@@ -174,7 +185,7 @@ impl OrderCopy {
         IdRule::new(&self.kind(), cents(&self.event), self.columns.order)
     }
 
-    /// Returns the detail that this row has without its amount. Unless it is a conversion with a visitor, its URL and time stand for its reader.
+    /// Returns the reader of a conversion that came as a row. If the row names no visitor, its URL and time stand for the reader.
     fn row_detail(&self) -> Detail {
         if self.event.visitor_hash != 0 && IdRule::new(&self.kind(), None, None) == IdRule::Conversion {
             return Detail::new_reader(self.event.visitor_hash, true);
@@ -204,8 +215,23 @@ impl OrderCopy {
 
     /// Returns the place of the votes that the next step needs.
     pub fn ballot_box(&self) -> BallotBox {
-        let hash = self.contest_id(self.id.shard).seq;
-        BallotBox { shard: self.shards.shard_of(hash), producer: ProducerId::for_votes(hash) }
+        BallotBox::for_winner(self.contest_id(self.id.shard).seq, self.shards)
+    }
+
+    /// Returns true for a refund whose kind does not say what it refunds.
+    pub fn is_plain_refund(&self) -> bool {
+        KINDS.contains(&*self.kind())
+    }
+
+    /// Returns the places that tell the kind of the order with this copy's id. A plain refund needs that before it votes.
+    pub fn kind_lookup(&self) -> KindLookup {
+        KindLookup::new(&canonical::site_name(&self.site()), self.id_hash, self.shards)
+    }
+
+    /// Notes the kind of the order that this refund belongs to. The copies of a refund still meet under the kind with which they were sent,
+    /// because one of them may arrive before the order.
+    pub fn note_order_kind(&mut self, kind: &str) {
+        self.named_kind = named_refund_kind(kind);
     }
 
     /// Returns all identities under which a copy may be stored without a vote that says so.
@@ -260,7 +286,8 @@ impl OrderCopy {
         })
     }
 
-    /// A row keeps its identity, by which the commits of its bucket recognise it at any age.
+    /// Returns true if the winner with this claim is stored under the identity of its row. The commits of its bucket then recognise a retry of
+    /// that row at any age.
     fn keeps_identity(&self, claim: Claim) -> bool {
         claim.origin == Origin::Row && self.contest == Contest::Order
     }
@@ -269,7 +296,7 @@ impl OrderCopy {
         self.claim.origin == Origin::Row && matches!(self.claim.detail, Detail::NamedReader(_))
     }
 
-    /// Handles a winner that no vote calls stored.
+    /// Returns the next step if the contest has a winner, but no vote says that it is stored. `is_found` is true if the node has found its event.
     fn finish(&mut self, winner: Claim, known: &Coverage, is_found: bool, is_overdue: bool) -> Step {
         if self.has_stood_in || matches!(self.contest, Contest::Twin { .. }) {
             return Step::Write(self.stored_vote(winner));
@@ -282,7 +309,9 @@ impl OrderCopy {
             self.is_row_with_reader() && self.keeps_identity(winner) && winner.shard == self.claim.shard;
         match self.fate(winner) {
             // Such a copy counts, whatever happens to the winner.
-            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token) if !may_hide_winner => {
+            Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token | Contest::Refund { .. })
+                if !may_hide_winner =>
+            {
                 self.follow(winner)
             }
             _ if !is_overdue => Step::Wait,
@@ -299,16 +328,11 @@ impl OrderCopy {
         }
     }
 
+    /// Returns the next step of a copy that has lost its contest.
     fn follow(&mut self, winner: Claim) -> Step {
         match self.fate(winner) {
             Fate::Duplicate => Step::Duplicate,
-            Fate::PlainRow => {
-                // No later copy may add the amount that this row counts.
-                let brings_amount = self.claim.has_amount() && !winner.has_amount();
-                let then = brings_amount
-                    .then(|| Self { contest: Contest::Amount, ..self.clone() }.stored_vote(self.claim));
-                Step::Store { blocks: vec![self.sent.clone()], then }
-            }
+            Fate::PlainRow => Step::Store { blocks: vec![self.sent.clone()], then: None },
             Fate::Enters(contest) => {
                 self.contest = contest;
                 self.written = None;
@@ -321,45 +345,42 @@ impl OrderCopy {
     }
 
     fn fate(&self, winner: Claim) -> Fate {
-        let completes_row =
-            self.claim.has_amount() && (winner.shard, winner.detail) == (self.claim.shard, self.row_detail());
+        if self.claim.origin == Origin::Row {
+            return self.row_fate(winner);
+        }
+        if is_refund(&self.kind()) {
+            return self.claim.refund_fate(self.contest, winner);
+        }
+        self.claim.fate(self.contest, winner)
+    }
+
+    /// Returns the fate of a conversion that came as a row. It can be the copy of a conversion from an edge. Among rows, its own identity decides.
+    fn row_fate(&self, winner: Claim) -> Fate {
         let names_reader = self.is_row_with_reader();
         let are_two_readers = names_reader
             && matches!(winner.detail, Detail::NamedReader(_))
             && winner.detail != self.claim.detail;
-        if self.keeps_identity(self.claim)
-            && self.keeps_identity(winner)
-            && !completes_row
-            && !are_two_readers
-        {
+        if self.keeps_identity(winner) && !are_two_readers {
             return Fate::PlainRow;
         }
-        let are_rows = (self.claim.origin, winner.origin) == (Origin::Row, Origin::Row);
-        if are_rows
+        // The same reader has sent another row, with another URL or time.
+        if winner.origin == Origin::Row
             && matches!(self.contest, Contest::Reader(_))
             && (winner.shard, winner.bucket) != (self.claim.shard, self.claim.bucket)
         {
             return Fate::PlainRow;
         }
-        let fate = match self.claim.fate(self.contest, winner) {
-            // No kind takes a refund back.
-            Fate::Enters(Contest::Correction { cents: 1.., .. }) if is_refund(&self.kind()) => {
-                Fate::Enters(Contest::Token)
-            }
-            Fate::Enters(Contest::Twin { .. }) if self.rule() == IdRule::Order => Fate::Duplicate,
+        match self.claim.fate(self.contest, winner) {
+            fate @ Fate::Enters(Contest::Reader(_)) if names_reader => fate,
+            Fate::Enters(Contest::Reader(_) | Contest::Token) => Fate::PlainRow,
             fate => fate,
-        };
-        match (self.claim.origin, fate) {
-            (Origin::Row, Fate::Enters(Contest::Reader(_))) if names_reader => fate,
-            (Origin::Row, Fate::Enters(Contest::Reader(_) | Contest::Token)) => Fate::PlainRow,
-            _ => fate,
         }
     }
 
-    /// Stores this copy as the winner.
+    /// Returns the step that stores this copy as the winner.
     fn store(&self, winner: Claim) -> Step {
         let id = self.contest_id(self.id.shard);
-        let blocks = if self.keeps_identity(self.claim) {
+        let mut blocks = if self.keeps_identity(self.claim) {
             vec![self.sent.clone(), self.record(record_id(id), winner)]
         } else {
             // The rows of two readers may have one identity. Its record still stops a retry that finds no votes.
@@ -368,7 +389,21 @@ impl OrderCopy {
                 .chain(own_id.map(|id| self.record(id, self.claim)))
                 .collect()
         };
+        blocks.extend(self.kind_spelling(winner));
         Step::Store { blocks, then: Some(self.stored_vote(winner)) }
+    }
+
+    /// Returns the blocks from which a later refund learns the kind of this sale.
+    fn kind_spelling(&self, winner: Claim) -> Vec<v1::Block> {
+        if !self.claim.has_amount() || is_refund(&self.kind()) {
+            return Vec::new();
+        }
+        let BallotBox { shard, producer } =
+            spelling_place(&canonical::site_name(&self.site()), self.id_hash, self.shards);
+        spell(&self.kind())
+            .into_iter()
+            .map(|seq| self.record(BlockId { producer, shard, seq }, winner))
+            .collect()
     }
 
     /// Returns this copy with the identity, bucket and amount of the winner. If that is another copy, its sender may be gone for good, or only
@@ -391,7 +426,10 @@ impl OrderCopy {
 
     /// Returns the events that the winner of this contest adds.
     fn winning_events(&self, mut event: v1::Event) -> Vec<v1::Event> {
-        let [amount_kind, reversal_kind] = amount_kinds(&self.kind());
+        if let Some(kind) = &self.named_kind {
+            event.kind = kind.clone().into();
+        }
+        let [amount_kind, reversal_kind] = amount_kinds(&String::from_utf8_lossy(&event.kind));
         if matches!(self.contest, Contest::Amount | Contest::Correction { .. }) {
             event.kind = amount_kind.into();
             event.values.retain(|entry| entry.key == REVENUE);
@@ -412,7 +450,7 @@ impl OrderCopy {
         let changed = (events[0] != self.event).then(|| columns_for_events(&events, sealed_at_ms)).flatten();
         let event_count = if changed.is_some() { events.len() as u32 } else { 1 };
         let columns = changed.unwrap_or_else(|| self.columns.clone());
-        // Other copies have other times.
+        // Other copies have other times, so nodes must look for this identity in all buckets.
         let columns =
             v1::Columns { order_hash: 0, is_timed_by_receiver: true, ..columns }.encode_to_vec().into();
         v1::Block {

@@ -3,10 +3,18 @@
 //! `{"kind": "purchase", "id": "1017"}` names one order, but `{"kind": "form_submit", "id": "contact"}` names a form that many readers send.
 //! The field `order` lets the sender say which it is. Without it, kind and amount decide, and in doubt two readers stay two.
 //!
+//! Every door asks [`IdRule::new`]: edges, the Rust client, and nodes for the rows that coordinators and gRPC clients send.
+//!
 //! The lists of words serve senders that predate the field. They must not grow.
 
 use crate::data::events::event::OTHER_REQUEST;
+use crate::data::events::event_ref::EventRef;
 use crate::data::events::refund::is_refund;
+use crate::data::schema::REVENUE;
+
+/// Texts that templates and scripts write for a missing id. They would make one order of all.
+const PLACEHOLDERS: [&str; 9] =
+    ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
 
 /// Words of kinds that name a conversion.
 const CONVERSION_WORDS: &str = "purchase purchases purchased order orders ordered membership upgrade buy bought sale payment paid transaction conversion \
@@ -45,6 +53,12 @@ impl IdRule {
         }
     }
 
+    /// Returns the rule for an event whose fields are all read.
+    pub fn for_event(event: &EventRef<'_>) -> Self {
+        let revenue = event.values.iter().rfind(|(name, _)| name.trim_ascii() == REVENUE.as_bytes());
+        Self::new(String::from_utf8_lossy(event.kind).trim(), revenue.map(|&(_, cents)| cents), event.order)
+    }
+
     /// Returns true if the copies of such an event meet at the nodes.
     pub fn is_voted_on(self) -> bool {
         matches!(self, Self::Order | Self::Conversion)
@@ -74,6 +88,20 @@ impl IdRule {
             Self::OwnEvent
         }
     }
+}
+
+/// Returns true for a text that stands for a missing id.
+pub fn is_placeholder(id: &str) -> bool {
+    PLACEHOLDERS.iter().any(|text| id.trim().eq_ignore_ascii_case(text))
+}
+
+/// Returns the id from which the identity of an event derives. An order's id loses the spaces around it, and is empty if it is a placeholder.
+/// The id of any other event stays as it is.
+pub(crate) fn effective_id<'a>(event: &EventRef<'a>) -> &'a [u8] {
+    let Ok(id) = str::from_utf8(event.id) else { return event.id };
+    let of_order = if is_placeholder(id) { "" } else { id.trim() };
+    // The rule costs more than the comparison, and nearly all ids are clean.
+    if of_order != id && IdRule::for_event(event) == IdRule::Order { of_order.as_bytes() } else { event.id }
 }
 
 /// Returns true for `ticket_purchase` and `Order Completed`, and false for `purchase_intent` and `order_form_submit`.

@@ -26,7 +26,7 @@ pub fn amount_kinds(kind: &str) -> [String; 2] {
     [amount_kind(kind), amount_kind(&format!("refund:{kind}"))]
 }
 
-/// Returns the kinds that may refund an order. A refund has an id of its own, so nothing tells its order.
+/// Returns the kinds that may refund an order. A stored refund does not keep the id of its order.
 pub fn refund_kinds(kind: &str) -> Vec<String> {
     let named = PREFIXES.into_iter().filter(|prefix| prefix.eq_ignore_ascii_case("refund:"));
     named.map(|prefix| format!("{prefix}{kind}")).chain(KINDS.iter().cloned()).collect()

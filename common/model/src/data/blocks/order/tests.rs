@@ -157,7 +157,8 @@ fn a_copy_with_a_token_corrects_one_without_or_counts_beside_it() {
             (990, "", 0, &["amount:purchase /real 990", "amount:refund:purchase /real 990"]),
             (990, "JPY", 0, &beside),
             (claim::HASHED_CENTS.into(), "EUR", 0, &beside),
-            (990, "EUR", 31, &beside),
+            (990, "EUR", 31, &[]),
+            (1, "EUR", 31, &beside),
             (0, "", 1_440, &beside),
         ] {
             let stranger = at_edge(Page, sale("/", cents, currency, minutes));
@@ -180,7 +181,7 @@ fn rows_with_other_urls_add_neither_a_second_amount_nor_a_second_order_to_a_page
     let page = at_edge(Page, event("purchase", "/thanks", 990));
     let [first, second, paid] =
         [("/a", 0), ("/b", 0), ("/b", 990)].map(|(url, cents)| row_with_token(event("purchase", url, cents)));
-    assert_eq!(counted(&[&first, &paid, &page]), ["purchase /a 0", "purchase /b 990"]);
+    assert_eq!(counted(&[&first, &paid, &page]), ["purchase /a 0", "amount:purchase /b 990"]);
     assert_eq!(counted(&[&page, &first, &second]), ["purchase /thanks 990"]);
 }
 
@@ -209,11 +210,49 @@ fn a_conversion_counts_once_for_each_reader_and_not_for_the_copies_of_a_server()
 }
 
 #[test]
-fn rows_with_other_urls_are_one_order_only_if_they_say_so() {
-    for (order, expected) in [(None, 2), (Some(true), 1)] {
-        let [one, other] =
-            ["/a", "/b"].map(|url| row_with_token(v1::Event { order, ..event("purchase", url, 990) }));
-        assert_eq!(counted(&[&one, &other]).len(), expected);
+fn rows_with_other_urls_are_one_order_unless_they_are_conversions() {
+    for (kind, order, expected) in [("purchase", None, 1), ("signup", Some(true), 1), ("signup", None, 2)] {
+        let [one, other] = ["/a", "/b"].map(|url| row_with_token(v1::Event { order, ..event(kind, url, 0) }));
+        assert_eq!(counted(&[&one, &other]).len(), expected, "{kind} {order:?}");
+    }
+}
+
+#[test]
+fn refunds_with_one_id_count_once_for_each_amount_in_any_order() {
+    let huge = i64::from(claim::HASHED_CENTS) + 1;
+    let mut copies = vec![at_edge(Page, event("refund", "/page", 0))];
+    for cents in [100, huge] {
+        copies.push(at_edge(Server, event("refund", "/hook", cents)));
+        copies.push(row_with_token(event("refund", "/row", -cents)));
+    }
+    for permutation in 0..120 {
+        let mut rest: Vec<&OrderCopy> = copies.iter().collect();
+        let events = counted(&[24, 6, 2, 1, 1].map(|step| rest.remove(permutation / step % rest.len())));
+        let cents: i64 =
+            events.iter().map(|event| event.rsplit(' ').next().unwrap().parse::<i64>().unwrap()).sum();
+        let refunds = events.iter().filter(|event| event.starts_with("refund ")).count();
+        assert_eq!((refunds, cents), (2, 100 + huge), "{events:?}");
+    }
+}
+
+#[test]
+fn the_outcome_of_a_contest_takes_sixteen_bytes_and_stands_for_its_votes() {
+    let page = at_edge(Page, event("purchase", "/thanks", 0));
+    let hook = at_edge(Server, event("purchase", "/hook", 990));
+    for has_last_vote in [true, false] {
+        let mut cluster = Cluster::default();
+        let Step::Store { blocks, then } = cluster.vote(&page, false) else { panic!("the only copy wins") };
+        cluster.finish(Step::Store { blocks, then: then.filter(|_| has_last_vote) });
+        let mut outcomes = Outcomes::default();
+        outcomes.extend(cluster.known.clone());
+        outcomes.extend(cluster.known);
+        assert_eq!(outcomes.heap_bytes(), 16);
+
+        let mut known = Coverage::default();
+        outcomes.add_votes(hook.ballot_box(), &mut known);
+        let unvoted = outcomes.find_unvoted(hook.ballot_box(), &Vec::from_iter(hook.possible_ids()));
+        assert_eq!(hook.ballot_box().is_closed(&known), has_last_vote);
+        assert_eq!(unvoted, Vec::from_iter((!has_last_vote).then_some(page.id())));
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::names::{ColumnName, ColumnNames};
 use crate::data::blocks::derived_id::DerivedId;
+use crate::data::blocks::order::effective_id;
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, TimeRules, check_kind, check_value, visitor_hash};
 use crate::data::events::event_ref::{AsEventRef, EventRef, as_text};
@@ -218,11 +219,12 @@ impl<'a> BatchReader<'a> {
             self.values.truncate(values_before);
             return Err(reason);
         }
-        if !event.id.is_empty()
+        let id = if event.id.is_empty() { event.id } else { effective_id(event) };
+        if !id.is_empty()
             && let Ok(page) = &self.pages[page as usize].read
         {
             let time = (event.time_ms != 0).then(|| self.clock.sender_time(time));
-            let identity = DerivedId::of_event(self.texts.get(page.site), event.id, time);
+            let identity = DerivedId::of_event(self.texts.get(page.site), id, time);
             let EventRef { order, order_sender, .. } = *event;
             self.with_ids.push(EventWithId { at: self.events.len() as u32, identity, order, order_sender });
         }
@@ -234,7 +236,7 @@ impl<'a> BatchReader<'a> {
         }
         let visitor = if event.visitor.is_empty() { event.visitor_hash } else { visitor_hash(event.visitor) };
         // An event with an id may be repeated in any other batch.
-        let has_other_seal_times = self.clock.is_seal_time || !event.id.is_empty();
+        let has_other_seal_times = self.clock.is_seal_time || !id.is_empty();
         let follows_seal_time = event.time_ms == 0 || self.clock.offset_ms.is_some();
         self.events.push(ValidEvent {
             page,

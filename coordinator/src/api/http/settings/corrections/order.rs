@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_model::data::blocks::order::stored::{AmountKeys, amount_kinds, refund_kinds};
+use tidemark_model::data::events::event::MAX_AHEAD;
 use tidemark_model::data::events::refund::{is_amount, is_refund};
 use tidemark_model::data::schema::REVENUE;
 use tidemark_model::data::time::{BucketStart, EventTime};
@@ -24,8 +25,8 @@ use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
 
-/// Longest time between an order and its amount. Webhooks are repeated for three days.
-const AMOUNT_REACH: Duration = Duration::from_hours(7 * 24);
+/// Longest time by which an amount is dated before its order. Webhooks are repeated for three days, and keep their first time.
+const AMOUNT_LEAD: Duration = Duration::from_hours(7 * 24);
 /// Replies that one search reads.
 const MAX_PAGES: usize = 20;
 /// Equal orders of one correction, and their amounts.
@@ -112,7 +113,8 @@ impl SiteEvents<'_> {
     ) -> Result<Vec<v1::StoredEvent>, ApiError> {
         let all_keys = Vec::from_iter(orders.iter().filter_map(|order| AmountKeys::new(order.order_key)));
         let kinds = Vec::from(amount_kinds(kind));
-        let times = time.minus(AMOUNT_REACH)..time.plus(AMOUNT_REACH);
+        // An amount can follow for as long as the order is kept, and its sender's clock may be ahead.
+        let times = time.minus(AMOUNT_LEAD)..self.app.queries.now().max(time).plus(MAX_AHEAD);
         // Most sites have none, and a count costs far less than a search.
         if all_keys.is_empty() || self.count_kinds(&times, kinds.clone(), Vec::new()).await? == 0 {
             return Ok(Vec::new());
