@@ -446,7 +446,7 @@ async fn a_code_has_the_same_numbers_in_its_row_and_with_its_filter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_refunds_lower_the_first_goal_with_revenue_and_a_new_goal_changes_no_other() {
+async fn plain_refunds_lower_the_goal_for_purchases_and_a_new_goal_changes_no_other() {
     let now = clock().now().minus(10 * MINUTE);
     let events = [
         sale("checkout_completed", "/", "EUR", 10_000, days_before(now, 30)),
@@ -455,8 +455,8 @@ async fn plain_refunds_lower_the_first_goal_with_revenue_and_a_new_goal_changes_
         sale("refund", "/thanks", "EUR", 300, now),
     ];
     for goals in [
-        [("checkout_completed", -300.0), ("newsletter_subscribe", 0.0), ("purchase", 500.0)],
-        [("newsletter_subscribe", 0.0), ("checkout_completed", -300.0), ("purchase", 500.0)],
+        [("checkout_completed", 0.0), ("newsletter_subscribe", 0.0), ("purchase", 200.0)],
+        [("newsletter_subscribe", 0.0), ("purchase", 200.0), ("checkout_completed", 0.0)],
         [("refund", 300.0), ("purchase", 200.0), ("checkout_completed", 0.0)],
     ] {
         // The site begins with two goals without sales, and the page of one has the refund.

@@ -25,7 +25,12 @@ fn at(time: EventTime, mut event: Value) -> Value {
 }
 
 async fn totals(cluster: &Cluster, measures: &[&str]) -> Value {
-    json!(cluster.http.rows(json!({"site": SITE, "from": "-100d", "measures": measures})).await[0])
+    json!(
+        cluster
+            .http
+            .rows(json!({"site": SITE, "from": "-100d", "to": "2027-01-01", "measures": measures}))
+            .await[0]
+    )
 }
 
 /// Adds a goal for a kind, or for a page if the target begins with a slash.
@@ -37,7 +42,7 @@ async fn add_goal(cluster: &Cluster, target: &str) {
 
 async fn revenue(cluster: &Cluster, goal: &str) -> Value {
     let filters = json!([{"dimension": "goal", "in": [goal]}, {"dimension": "currency", "in": ["EUR"]}]);
-    let query = json!({"site": SITE, "from": "-100d", "measures": ["revenue"], "filters": filters});
+    let query = json!({"site": SITE, "from": "-100d", "to": "2027-01-01", "measures": ["revenue"], "filters": filters});
     cluster.http.rows(query).await[0][0].take()
 }
 
