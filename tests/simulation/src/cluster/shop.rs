@@ -113,7 +113,7 @@ impl Shop {
         let event = v1::Event {
             site: SHOP.into(),
             kind: "purchase".into(),
-            id: number.to_string().into(),
+            id: format!("order-{number}").into(),
             url: if sender == Sender::Page && number % 13 > 3 {
                 format!("/thanks/{number}").into()
             } else {
@@ -122,7 +122,7 @@ impl Shop {
             time_ms: now.minus(age).as_unix_ms(),
             dimensions: vec![DimensionsEntry { key: "campaign".into(), value: number.to_string().into() }],
             values: vec![ValuesEntry { key: "revenue_cents".into(), value: cents as i64 }],
-            // Rows with and without the field are stored in different ways.
+            // A purchase is an order with and without this field.
             order: (number % 11 < 5).then_some(true),
             ..v1::Event::default()
         };

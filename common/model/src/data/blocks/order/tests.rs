@@ -309,9 +309,12 @@ fn racing_copies_in_one_shard_are_stored_in_the_bucket_of_the_winner() {
 
 #[test]
 fn a_slow_row_does_not_count_beside_its_stand_in() {
-    for time_ms in [0, NOW.as_unix_ms() - 600_000] {
-        let row = row_with_token(v1::Event { time_ms, ..event("purchase", "/row", 990) });
-        let page = at_edge(Page, event("purchase", "/thanks", 990));
+    let earlier_ms = NOW.as_unix_ms() - 600_000;
+    for (kind, cents, time_ms) in
+        [("purchase", 990, 0), ("purchase", 990, earlier_ms), ("signup", 0, 0), ("signup", 0, earlier_ms)]
+    {
+        let row = row_with_token(v1::Event { time_ms, ..event(kind, "/row", cents) });
+        let page = at_edge(Page, event(kind, "/thanks", cents));
         let mut cluster = Cluster::default();
         let slow_write = cluster.vote(&row, false);
         cluster.accept(&page, true);
