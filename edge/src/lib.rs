@@ -206,6 +206,7 @@ impl Edge {
                 settings: config.fingerprint(),
             },
             gather: (config.batch_age / 2).min(MAX_GATHER),
+            may_relay: config.other_regions.is_empty(),
         });
         let check_in = CheckIn::open(Arc::clone(&peers), Arc::clone(&parts.clock), folder)
             .await
@@ -260,6 +261,7 @@ impl Edge {
             registry: parts.registry,
         };
         let app = Arc::new(app);
+        api::passed::answer_relayed(&app, shutdown.clone());
         let shortcuts = api::collect::shortcuts(&app, &parts.telemetry);
         let router = api::routes::router(app, &parts.access);
         let router = parts.telemetry.http(ServerKind::edge, router);

@@ -49,6 +49,8 @@ tidemark_server::settings! {
         pub(crate) keep_five_minutes: Duration = Retention::default().five_minutes => Flag::duration().under("Storage"),
 
         /// Retention of raw events with their ids and properties, which searches and rebuilds need
+        ///
+        /// Nodes remember the ids of orders for as long.
         pub(crate) keep_raw: Duration = Retention::default().raw => Flag::duration().under("Storage"),
 
         /// Retention of everything that queries read about a day

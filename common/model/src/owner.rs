@@ -226,14 +226,12 @@ impl Settings {
 
     /// Returns the added sites in the form of an edge's setting `sites`. The hosts of moves may send events, too.
     ///
-    /// The first line is the oldest site, which gets the events that name none. It is empty while that site is removed, because its
-    /// sales would then count for another one.
+    /// An empty line stands for removed sites. Their events that name no site must not count for the last one that is left.
     pub fn edge_sites(&self, is_permitted: impl Fn(&str) -> bool) -> Vec<String> {
         let added =
             self.version.records.iter().filter(|record| matches!(record.content, Some(Content::Site(_))));
-        let oldest = added.map(only_site).find(|name| is_permitted(name));
         let mut lines = Vec::new();
-        if oldest.is_some_and(|name| self.is_removed(name)) {
+        if added.map(only_site).any(|name| is_permitted(name) && self.is_removed(name)) {
             lines.push(String::new());
         }
         for (name, site) in self.sites().filter(|(name, _)| is_permitted(name)) {

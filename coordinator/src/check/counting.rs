@@ -132,7 +132,7 @@ fn only_headless(events: &[CountedEvent]) -> Option<Finding> {
         Finding::notice(
             "headless-browser",
             "A headless browser sends events. It is a bot, so they count as requests, and not as views.",
-            "Test with an ordinary browser, or give the headless one the user agent of an ordinary one.",
+            "Test with an ordinary browser, or give the headless one the user agent of an ordinary one, and open the page with #tidemark-count.",
         )
     })
 }

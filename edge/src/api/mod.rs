@@ -7,7 +7,7 @@ pub(crate) mod check;
 pub(crate) mod collect;
 pub(crate) mod http;
 pub(crate) mod json;
-mod passed;
+pub(crate) mod passed;
 pub(crate) mod refusal;
 pub(crate) mod routes;
 pub(crate) mod setting_warnings;

@@ -16,6 +16,7 @@ use tidemark_server::http_error::ApiError;
 use tidemark_server::work;
 use tidemark_server::work::budget::{Owner, Reservation};
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 /// Owners that a post is passed to, before this edge places it itself.
 const ATTEMPTS: usize = 3;
@@ -61,17 +62,30 @@ impl<'a> PassedPost<'a> {
 
 /// Answers the call of another edge.
 pub(super) async fn answer(State(app): State<Arc<AppState>>, request: Request) -> Response {
-    let Some(sealed) = reply(&app, request).await else {
+    let replying = async {
+        let caller = message::caller(request.headers(), |caller| app.peers.key_for(caller))?;
+        reply(&app, caller, &axum::body::to_bytes(request.into_body(), message::MAX_BYTES).await.ok()?).await
+    };
+    let Some(sealed) = replying.await else {
         let message = "this route is for the edges of this cluster: send events with POST /v1/collect";
         return ApiError::new(StatusCode::FORBIDDEN, "permission_denied", message).into_response();
     };
     sealed.into_response()
 }
 
-async fn reply(app: &AppState, request: Request) -> Option<Vec<u8>> {
-    let (caller, key) = message::caller(request.headers(), |caller| app.peers.key_for(caller))?;
-    let body = axum::body::to_bytes(request.into_body(), message::MAX_BYTES).await.ok()?;
-    let plain = Bytes::from(message::open(&key, message::CALL, &body)?);
+/// Answers the calls that come through a node, until the edge stops.
+pub(crate) fn answer_relayed(app: &Arc<AppState>, shutdown: CancellationToken) {
+    // The intake ends when the routes are dropped.
+    let weak = Arc::downgrade(app);
+    app.peers.receive_relayed(move |caller, sealed| {
+        let app = weak.upgrade().filter(|_| !shutdown.is_cancelled());
+        Box::pin(async move { reply(&*app?, caller, &sealed).await })
+    });
+}
+
+async fn reply(app: &AppState, caller: u64, sealed: &[u8]) -> Option<Vec<u8>> {
+    let key = app.peers.key_for(caller);
+    let plain = Bytes::from(message::open(&key, message::CALL, sealed)?);
     let call: Call<'_> = postcard::from_bytes(&plain).ok()?;
     if !call.changes.is_empty() {
         let changes = plain.slice_ref(call.changes);

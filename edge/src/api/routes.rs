@@ -51,6 +51,9 @@ const EVENT: Shape = Object(
         Field::optional("properties", Any),
         Field::optional("status", Any).about("HTTP status of the page. An error page is not a view."),
         Field::optional("markup", Any).about("Markup of the page, as the tracker collects it."),
+        Field::optional("canonical", Any)
+            .about("Canonical link of the page. Its parameters stay in the URL."),
+        Field::optional("webdriver", Any).about("True if a program drives the browser, which is then a bot."),
         Field::optional("visit", Any)
             .about("Text that the page got from the tracker, if a server sends the event."),
     ],

@@ -47,7 +47,7 @@ impl SettingWarnings {
     /// Logs once that a bot runs the tracker. Otherwise a test with a headless browser would show no views, without an explanation.
     pub(crate) fn bot(&self, name: &str) {
         if !self.bot.swap(true, Ordering::Relaxed) {
-            let remedy = "to count a headless browser, give it the user agent of an ordinary one";
+            let remedy = "to count a headless browser, give it the user agent of an ordinary one, and open the page with #tidemark-count";
             tracing::info!(name, remedy, "events of a bot count as requests, not as views");
         }
     }

@@ -76,7 +76,11 @@ impl Visitors {
         if let Some(kept) = notes.get(site, hash) {
             return Ok(kept);
         }
-        if timezone.date(time.minus(PAUSE)) >= date || visits.is_running(site, hash, time) {
+        if timezone.date(time.minus(PAUSE)) >= date {
+            return Ok(hash);
+        }
+        let has_later_visit = visits.is_running(site, hash, time);
+        if has_later_visit && now.since(time) < PAUSE {
             return Ok(hash);
         }
         let yesterdays = hash_on(date - 1)?;
@@ -84,7 +88,9 @@ impl Visitors {
             // No hash lasts a third day.
             Some(kept) => visits.rename(site, kept, hash, now),
             None if visits.is_running(site, yesterdays, time) => {
-                notes.add(site, Note { key: hash, value: yesterdays, time: now });
+                if !has_later_visit {
+                    notes.add(site, Note { key: hash, value: yesterdays, time: now });
+                }
                 return Ok(yesterdays);
             }
             None => {}

@@ -244,7 +244,6 @@ fn producer_config(config: &EdgeConfig) -> ProducerConfig {
     ProducerConfig {
         more_addresses: more.to_vec(),
         other_regions: config.other_regions.clone(),
-        keep_params: config.keep_params.clone(),
         spool: Some(spool),
         ..ProducerConfig::new(first)
     }

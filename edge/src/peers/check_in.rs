@@ -186,7 +186,8 @@ impl CheckIn {
             request.sites = parts.memory.salts.shared(self.clock.now());
             request.sites.retain(|salts| self.names.binary_search(&salts.site).is_ok());
         }
-        let reply = timeout(TIMEOUT, client?.check_in(request)).await.ok()?;
+        let mut node = client?;
+        let reply = timeout(TIMEOUT, node.check_in(request)).await.ok()?;
         let reply = reply.inspect_err(|status| {
             if status.code() == tonic::Code::ResourceExhausted && self.failures.due().is_some() {
                 tracing::warn!(
@@ -196,6 +197,7 @@ impl CheckIn {
             }
         });
         let reply = reply.ok()?.into_inner();
+        roster.write().node = Some(node);
         unreported_evictions.fetch_sub(evictions, Relaxed);
         Some(reply)
     }

@@ -5,7 +5,7 @@
 
 use crate::post::post_result::PostResult;
 use crate::visits::VisitReply;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderName, StatusCode};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub(crate) const PATH: &str = "/v1/edges";
 /// A call has a megabyte, and one more post or piece of memory.
 pub(crate) const MAX_BYTES: usize = 64 << 20;
 /// Id of the caller, and a hash of its key. A stranger is refused before its body is read.
-const CALLER: HeaderName = HeaderName::from_static("x-tidemark-edge");
+pub(super) const CALLER: HeaderName = HeaderName::from_static("x-tidemark-edge");
 /// These have the version of the messages, so that edges with another one cannot read them. Raise it with any change, also of a post's fields.
 pub(crate) const CALL: &[u8] = b"call 7";
 pub(crate) const REPLY: &[u8] = b"reply 7";
@@ -110,16 +110,15 @@ pub(crate) fn as_bytes<S: serde::Serializer>(bytes: &&[u8], serializer: S) -> Re
     serializer.serialize_bytes(bytes)
 }
 
-pub(super) fn caller_header(caller: u64, key: &Salt) -> Option<(HeaderName, HeaderValue)> {
-    Some((CALLER, HeaderValue::from_str(&format!("{caller} {}", edge_id(key))).ok()?))
+pub(super) fn caller_header(caller: u64, key: &Salt) -> String {
+    format!("{caller} {}", edge_id(key))
 }
 
-/// Returns the id and the key of a caller that shows that it has the key.
-pub(crate) fn caller(headers: &HeaderMap, key_for: impl Fn(u64) -> Salt) -> Option<(u64, Salt)> {
+/// Returns the id of a caller that shows that it has its key.
+pub(crate) fn caller(headers: &HeaderMap, key_for: impl Fn(u64) -> Salt) -> Option<u64> {
     let (caller, proof) = headers.get(CALLER)?.to_str().ok()?.split_once(' ')?;
     let caller = caller.parse().ok()?;
-    let key = key_for(caller);
-    (proof.parse() == Ok(edge_id(&key))).then_some((caller, key))
+    (proof.parse() == Ok(edge_id(&key_for(caller)))).then_some(caller)
 }
 
 /// Encodes and encrypts a [`CALL`] or a [`REPLY`].

@@ -5,6 +5,7 @@
 //! the second one goes on where the first one has stopped.
 //!
 //! Nodes only introduce edges to each other (`check_in`). The edges call each other directly (`peer`), and so stay one while nodes are away.
+//! If they cannot, a node passes their calls on (`relay`).
 //!
 //! Invariants:
 //! * A post is passed on once. An edge places each post that another one hands it.
@@ -13,6 +14,7 @@
 pub(crate) mod check_in;
 pub(crate) mod message;
 mod peer;
+mod relay;
 
 pub(crate) use peer::Peer;
 
@@ -30,8 +32,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::data::web::visitor::{Salt, edge_id, key_for_caller};
-use tidemark_proto::v1;
-use tidemark_server::net::link::Connect;
+use tidemark_proto::v1::{self, edges_client::EdgesClient};
+use tidemark_server::net::link::{Connect, Link};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -55,6 +57,8 @@ pub(crate) struct PeersParts {
     pub(crate) contact: v1::EdgeContact,
     /// Time for which posts for one edge are gathered.
     pub(crate) gather: Duration,
+    /// False if some posts must not pass through the nodes, because their site is bound to another region.
+    pub(crate) may_relay: bool,
 }
 
 pub(crate) struct Peers {
@@ -76,6 +80,8 @@ struct Roster {
     secret: Bytes,
     id: u64,
     others: BTreeMap<u64, Arc<Peer>>,
+    /// Node that has answered last.
+    node: Option<EdgesClient<Link>>,
 }
 
 impl Roster {
@@ -174,7 +180,9 @@ impl Peers {
         let catch_up = async move {
             _ = timeout(
                 CATCH_UP,
-                peers.until_all(|peer| peer.has_sent_memory() || peer.standing().is_none()),
+                peers.until_all(|peer| {
+                    peer.has_sent_memory() || peer.was_called() && peer.standing().is_none()
+                }),
             )
             .await;
             peers.has_caught_up.store(true, Relaxed);
@@ -216,7 +224,7 @@ impl Peers {
 
     fn set_secret(&self, secret: Bytes) {
         // The keys for other edges belong to the former id.
-        *self.roster.write() = Roster { id: edge_id(&secret), secret, others: BTreeMap::new() };
+        *self.roster.write() = Roster { id: edge_id(&secret), secret, ..Roster::default() };
     }
 
     /// Follows the edges that a node names. One that it does not name stays while it answers: the node may have just started.

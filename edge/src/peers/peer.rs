@@ -23,14 +23,18 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt as _;
 
+const WAYS: u32 = 2;
 const CALL_EVERY: Duration = Duration::from_millis(500);
 /// Longer than the other edge waits for its disk.
 const POSTS_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time for the last changes of a crashed edge to arrive, before its unanswered posts go to the next one.
 const AFTER_CRASH: Duration = Duration::from_millis(50);
+/// While a node relays, the direct way is tried this often, and for this long.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 const CALL_BYTES: usize = 1 << 20;
 /// Beyond these unsent changes, the edge gets a new copy of the memory instead.
-const MAX_QUEUED_BYTES: usize = 32 << 20;
+const MAX_QUEUED_BYTES: usize = 12 << 20;
 
 /// Another edge. Its tasks end when it is dropped.
 pub(crate) struct Peer {
@@ -47,6 +51,7 @@ struct QueuedPost {
 }
 
 struct Connection {
+    edge: u64,
     contact: v1::EdgeContact,
     key: Salt,
     link: Link,
@@ -56,11 +61,21 @@ struct Connection {
     wake: Notify,
 }
 
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Way {
+    #[default]
+    Direct,
+    ThroughNode,
+}
+
 #[derive(Default)]
 struct PeerState {
     /// `None` while the edge does not answer.
     standing: Option<Standing>,
-    was_called: bool,
+    /// Way of the next call. It changes after each failure.
+    way: Way,
+    /// Failures since the last reply.
+    failures: u32,
     has_sent_memory: bool,
     /// Counts the calls that have left no changes behind.
     drained: u64,
@@ -77,6 +92,7 @@ impl Peer {
     pub(super) fn start(peers: &Arc<Peers>, described: &v1::OtherEdge) -> Option<Arc<Self>> {
         let contact = described.contact.clone()?;
         let connection = Arc::new(Connection {
+            edge: described.id,
             link: peers.parts.connect.connect_anonymously(&contact.address, contact.has_tls).ok()?,
             contact,
             key: described.key[..].try_into().ok()?,
@@ -87,7 +103,7 @@ impl Peer {
         });
         let (posts, queued) = mpsc::unbounded_channel();
         let stop: CancellationToken = peers.closed.child_token();
-        let changes = Arc::clone(&connection).send_changes(Arc::clone(peers), described.id);
+        let changes = Arc::clone(&connection).send_changes(Arc::clone(peers));
         tokio::spawn(stop.clone().run_until_cancelled_owned(changes));
         tokio::spawn(
             stop.clone()
@@ -124,8 +140,10 @@ impl Peer {
         self.standing().is_some_and(|standing| standing.takes_posts)
     }
 
+    /// Returns true if the edge answers, or if both ways to it have failed.
     pub(super) fn was_called(&self) -> bool {
-        self.connection.state.borrow().was_called
+        let state = self.connection.state.borrow();
+        state.standing.is_some() || state.failures >= WAYS
     }
 
     pub(super) fn has_sent_memory(&self) -> bool {
@@ -210,11 +228,16 @@ impl MemoryCopy {
 }
 
 impl Connection {
-    async fn send_changes(self: Arc<Self>, peers: Arc<Peers>, edge: u64) {
+    async fn send_changes(self: Arc<Self>, peers: Arc<Peers>) {
         let mut roster_changes = peers.changes.subscribe();
         let mut planned = None;
         let mut copy = MemoryCopy::default();
+        let mut probed = Instant::now();
         loop {
+            if probed.elapsed() > PROBE_EVERY {
+                probed = Instant::now();
+                self.probe(&peers).await;
+            }
             let run = self.state.borrow().standing.map(|standing| standing.run);
             let QueuedChanges { bytes: mut changes, has_overflowed } =
                 std::mem::take(&mut *self.changes.lock());
@@ -224,17 +247,21 @@ impl Connection {
             }
             let roster = *roster_changes.borrow_and_update();
             if planned.replace(roster) != Some(roster) {
-                copy.plan(&peers, edge);
+                copy.plan(&peers, self.edge);
             }
             let has_sent_memory = copy.add_to(&mut changes, &peers).await && run.is_some();
             let call = Call { has_sent_memory, changes: &changes, ..self.empty_call(&peers) };
-            let reply = timeout(STALE_AFTER, self.call(&peers, &call))
+            let way = self.state.borrow().way;
+            let reply = timeout(STALE_AFTER, self.call(&peers, &call, way))
                 .await
                 .unwrap_or_else(|_| Err("it is silent".to_owned()));
             let has_answered = reply.is_ok();
-            self.note_reply(&peers, reply.map(|reply| reply.standing));
+            self.note_reply(&peers, way, reply.map(|reply| reply.standing));
             if self.changes.lock().bytes.is_empty() {
                 self.state.send_modify(|state| state.drained += 1);
+            }
+            if !has_answered && self.state.borrow().failures % WAYS == 1 {
+                continue;
             }
             if !has_answered {
                 // An edge that this one cannot reach may call all the time.
@@ -248,6 +275,18 @@ impl Connection {
                     () = sleep(CALL_EVERY) => {}
                 }
             }
+        }
+    }
+
+    async fn probe(&self, peers: &Peers) {
+        let is_relayed = self.state.borrow().way == Way::ThroughNode;
+        if is_relayed
+            && matches!(
+                timeout(PROBE_TIMEOUT, self.call(peers, &self.empty_call(peers), Way::Direct)).await,
+                Ok(Ok(_))
+            )
+        {
+            self.state.send_modify(|state| state.way = Way::Direct);
         }
     }
 
@@ -281,6 +320,7 @@ impl Connection {
         if state.borrow().standing.is_none() {
             return;
         }
+        let way = state.borrow().way;
         let call = Call { posts: &posts, ..self.empty_call(&peers) };
         let given_up = async {
             _ = timeout(POSTS_TIMEOUT, state.wait_for(|state| state.standing.is_none())).await;
@@ -289,7 +329,7 @@ impl Connection {
         };
         let reply = tokio::select! {
             biased;
-            reply = self.call(&peers, &call) => reply,
+            reply = self.call(&peers, &call, way) => reply,
             () = given_up => Err("it is silent".to_owned()),
         };
         match reply {
@@ -298,9 +338,9 @@ impl Connection {
                     _ = waiting.send(outcome);
                 }
             }
-            Ok(Reply { standing, .. }) => self.note_reply(&peers, Ok(standing)),
+            Ok(Reply { standing, .. }) => self.note_reply(&peers, way, Ok(standing)),
             Err(why) => {
-                self.note_reply(&peers, Err(why));
+                self.note_reply(&peers, way, Err(why));
                 sleep(AFTER_CRASH).await;
             }
         }
@@ -311,48 +351,60 @@ impl Connection {
         Call { caller: peers.standing(), last_seen, has_sent_memory: false, changes: &[], posts: &[] }
     }
 
-    async fn call(&self, peers: &Peers, call: &Call<'_>) -> Result<Reply, String> {
+    async fn call(&self, peers: &Peers, call: &Call<'_>, way: Way) -> Result<Reply, String> {
         let nonce = peers.parts.memory.salts.draw().map_err(|error| error.to_string())?;
-        let request = message::seal(&self.key, message::CALL, nonce, call).and_then(|body| {
-            let (name, caller) = message::caller_header(peers.id(), &self.key)?;
-            let request =
-                Request::post(format!("{}{}", self.contact.path, message::PATH)).header(name, caller);
-            request.body(tonic::body::Body::new(Body::from(body))).ok()
-        });
-        let reply = self.link.clone().oneshot(request.ok_or("its path is invalid")?).await;
-        let (head, body) = reply.map_err(|error| cause(&error))?.into_parts();
-        if !head.status.is_success() {
-            return Err(format!(
-                "its address answers {}: it is another program, or another version",
-                head.status
-            ));
-        }
-        let body =
-            axum::body::to_bytes(Body::new(body), message::MAX_BYTES).await.map_err(|error| cause(&error))?;
-        let reply = message::open(&self.key, message::REPLY, &body)
+        let sealed = message::seal(&self.key, message::CALL, nonce, call).ok_or("the call is too large")?;
+        let reply = match way {
+            Way::Direct => self.post(peers.id(), sealed).await?,
+            Way::ThroughNode => peers.relay(self.edge, sealed).await?,
+        };
+        let reply = message::open(&self.key, message::REPLY, &reply)
             .and_then(|plain| postcard::from_bytes(&plain).ok());
-        reply.ok_or_else(|| "its reply is unreadable".to_owned())
+        reply.ok_or_else(|| "its reply is unreadable: it may be another version".to_owned())
     }
 
-    fn note_reply(&self, peers: &Peers, reply: Result<Standing, String>) {
-        let rank = |standing: Option<Standing>| standing.map(|standing| (standing.run, standing.takes_posts));
-        let standing = reply.as_ref().ok().copied();
-        let mut before = None;
-        let mut was_called = false;
-        self.state.send_modify(|state| {
-            before = std::mem::replace(&mut state.standing, standing);
-            was_called = std::mem::replace(&mut state.was_called, true);
-        });
-        let edge = &self.contact.address;
-        match reply {
-            Ok(_) if before.is_none() => tracing::info!(edge, "working with another edge"),
-            Err(why) if before.is_some() || !was_called => {
-                let remedy = "if it runs, let the edges reach each other at their --listen";
-                tracing::warn!(edge, why, remedy, "another edge is away");
-            }
-            _ => {}
+    async fn post(&self, caller: u64, sealed: Vec<u8>) -> Result<Bytes, String> {
+        let request = Request::post(format!("{}{}", self.contact.path, message::PATH))
+            .header(message::CALLER, message::caller_header(caller, &self.key))
+            .body(tonic::body::Body::new(Body::from(sealed)));
+        let reply = self.link.clone().oneshot(request.map_err(|error| cause(&error))?).await;
+        let (head, body) = reply.map_err(|error| cause(&error))?.into_parts();
+        if !head.status.is_success() {
+            return Err(format!("its address answers {}", head.status));
         }
-        if rank(before) != rank(standing) || !was_called {
+        axum::body::to_bytes(Body::new(body), message::MAX_BYTES).await.map_err(|error| cause(&error))
+    }
+
+    fn note_reply(&self, peers: &Peers, way: Way, reply: Result<Standing, String>) {
+        let rank = |state: &PeerState| {
+            (state.standing.map(|standing| (standing.run, standing.takes_posts)), state.failures >= WAYS)
+        };
+        let edge = &self.contact.address;
+        let mut has_news = false;
+        self.state.send_modify(|state| {
+            // Several calls may have been open on the way that has failed.
+            if way != state.way {
+                return;
+            }
+            let before = rank(state);
+            match &reply {
+                Ok(_) if state.standing.is_none() => {
+                    tracing::info!(edge, through_node = way == Way::ThroughNode, "working with another edge");
+                }
+                Ok(_) => {}
+                Err(why) => {
+                    state.way = if way == Way::Direct { Way::ThroughNode } else { Way::Direct };
+                    if state.failures + 1 == WAYS {
+                        let remedy = "if it runs, let the edges reach each other at their --listen";
+                        tracing::warn!(edge, why, remedy, "another edge is away");
+                    }
+                }
+            }
+            state.failures = if reply.is_ok() { 0 } else { state.failures.wrapping_add(1) };
+            state.standing = reply.as_ref().ok().copied();
+            has_news = rank(state) != before;
+        });
+        if has_news {
             peers.note_change();
         }
     }

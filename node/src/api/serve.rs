@@ -96,8 +96,12 @@ const INGEST_CALLS: &[Call] = &[
     Call::stream("SendBlockBatches", Requirement::INGEST),
 ];
 
-const EDGE_CALLS: &[Call] =
-    &[Call::new("ListSites", Requirement::INGEST), Call::new("CheckIn", Requirement::INGEST)];
+const EDGE_CALLS: &[Call] = &[
+    Call::new("ListSites", Requirement::INGEST),
+    Call::new("CheckIn", Requirement::INGEST),
+    Call::stream("Relay", Requirement::INGEST),
+    Call::stream("Receive", Requirement::INGEST),
+];
 
 const ADMIN_CALLS: &[Call] = &[
     Call::new("Members", Requirement::ADMIN),

@@ -1,6 +1,7 @@
 //! Orders, refunds and goals as shops have them.
 
 use super::rig::{NOW, PAGE, TestEdge};
+use futures::future::join_all;
 use serde_json::{Value, json};
 use std::fs;
 use std::sync::Arc;
@@ -31,13 +32,14 @@ pub(super) async fn collect(rig: &TestEdge, events: Value) {
 }
 
 pub(super) async fn until_delivered(rig: &TestEdge, events: u64) {
-    until_metric(rig, "tidemark_edge_events_delivered_total", events).await;
+    until_all_have_delivered(&[rig], events).await;
 }
 
-async fn until_metric(rig: &TestEdge, name: &str, value: u64) {
+async fn until_all_have_delivered(edges: &[&TestEdge], events: u64) {
     let deadline = Instant::now() + WAIT_TIMEOUT;
-    while rig.metric(name).await < value {
-        assert!(Instant::now() < deadline, "{name} stays below {value}");
+    let delivered = || join_all(edges.iter().map(|edge| edge.metric("tidemark_edge_events_delivered_total")));
+    while delivered().await.into_iter().sum::<u64>() < events {
+        assert!(Instant::now() < deadline, "fewer than {events} events are delivered");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -80,7 +82,7 @@ async fn an_order_counts_once_at_any_url_time_and_edge() {
         let signup = json!({"kind": "signup", "url": "/"});
         send(edge, "/v1/collect", json!({"site": SITE, "id": "retried", "events": [signup, signup]})).await;
     }
-    tokio::join!(until_delivered(&rig, 64), until_delivered(&other, 23));
+    until_all_have_delivered(&[&rig, &other], 85).await;
     let query = json!({"site": "*", "from": "-2h", "measures": ["revenue_cents", "count()"], "groupBy": ["site", "kind"]});
     assert_eq!(
         json!(http(&rig).rows(query).await),
@@ -338,10 +340,10 @@ async fn an_order_without_a_visit_waits_for_the_copy_of_the_browser_at_any_edge(
         collect(edge, json!(["1", "2", "3"].map(|id| sale("purchase", id, "/hook", 990)))).await;
     }
     track(&rig, "purchase", "/storm", "", 0).await;
-    until_delivered(&rig, 2).await;
+    until_all_have_delivered(&[&rig, &other], 2).await;
     assert_eq!(ask(&rig, CREDIT).await, json!([["Google", "/storm", 1]]));
     rig.clock.set(NOW.plus(Duration::from_secs(20)));
-    tokio::join!(until_delivered(&rig, 5), until_delivered(&other, 3));
+    until_all_have_delivered(&[&rig, &other], 8).await;
     assert_eq!(ask(&rig, CREDIT).await, json!([["", "", 2], ["Google", "/storm", 1]]));
 }
 

@@ -73,7 +73,7 @@ async fn a_cdn_tells_readers_and_their_places_only_if_it_is_trusted() {
         ("CF-Connecting-IP", PlaceDetail::City, json!([["US", "US-CA", "Fresno", 3]])),
         ("CF-Connecting-IP", PlaceDetail::Subdivision, json!([["US", "US-CA", "", 3]])),
         ("CF-Connecting-IP", PlaceDetail::None, json!([["", "", "", 3]])),
-        ("", PlaceDetail::City, json!([["SE", "", "", 1]])),
+        ("", PlaceDetail::City, json!([["JP", "", "", 1]])),
     ] {
         let rig =
             TestEdge::start_with(|config| (config.client, config.places) = (header.parse().ok(), detail))

@@ -42,27 +42,34 @@ async fn go_on(edge: &TestEdge, reader: u8) {
 }
 
 /// Starts two edges. The first one has the cluster.
-async fn two_edges(change_second: impl FnOnce(&mut EdgeConfig)) -> [TestEdge; 2] {
+async fn two_edges([change_first, change_second]: [impl FnOnce(&mut EdgeConfig); 2]) -> [TestEdge; 2] {
     let clock = TestClock::at(NOW);
     let cluster = Cluster::start(2, 4, clock.clone(), |_, _| {}).await;
     let second =
         TestEdge::start_on(cluster.url(1), None, Arc::clone(&clock), change_second).await.ready().await;
-    [TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await, second]
+    [TestEdge::start_on(cluster.url(0), Some(cluster), clock, change_first).await.ready().await, second]
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn readers_who_change_between_two_edges_count_once_with_their_source() {
-    let edges = two_edges(|_| {}).await;
-    for reader in 0..10 {
-        arrive(&edges[usize::from(reader % 2)], reader).await;
-        go_on(&edges[usize::from(1 - reader % 2)], reader).await;
+    // With a wrong path, calls arrive only through a node.
+    for path in ["", "/unreachable"] {
+        let edges = two_edges([|config: &mut EdgeConfig| config.path = path.to_owned(); 2]).await;
+        for reader in 0..10 {
+            arrive(&edges[usize::from(reader % 2)], reader).await;
+            go_on(&edges[usize::from(1 - reader % 2)], reader).await;
+        }
+        assert_eq!(ask(&edges[0], NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]), "{path}");
     }
-    assert_eq!(ask(&edges[0], NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_edge_with_other_settings_keeps_its_posts() {
-    let edges = two_edges(|config| config.visitor = VisitorMode::None).await;
+    let edges = two_edges(
+        [VisitorMode::Daily { key: None }, VisitorMode::None]
+            .map(|mode| |config: &mut EdgeConfig| config.visitor = mode),
+    )
+    .await;
     for (reader, edge) in (0..).zip(&edges) {
         post(edge, reader, "first", json!([{"url": format!("/{reader}")}])).await;
     }

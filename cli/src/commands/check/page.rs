@@ -206,7 +206,8 @@ pub(super) fn findings(inspection: &Inspection, site: &str) -> Vec<Finding> {
             ),
         )],
     };
-    let is_home = |link: &&Url| link.path() == "/" && link.host() == page.address.host();
+    let is_home =
+        |link: &&Url| link.path() == "/" && link.query().is_none() && link.host() == page.address.host();
     let is_elsewhere = page.address.path() != "/" && !page.address.path().starts_with("/index.");
     if let Some(home) = page.canonical.as_ref().filter(is_home).filter(|_| is_elsewhere) {
         findings.push(Finding::problem(

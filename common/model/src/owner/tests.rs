@@ -117,8 +117,8 @@ fn a_removed_site_can_be_restored_until_its_erasure_begins() {
 }
 
 #[test]
-fn edges_get_an_empty_line_in_place_of_the_oldest_site_while_it_is_removed() {
-    for (removed, expected) in [("a", &["", "b", "c"][..]), ("b", &["a", "c"])] {
+fn edges_get_an_empty_line_while_a_site_is_removed() {
+    for (removed, expected) in [("a", &["", "b", "c"][..]), ("b", &["", "a", "c"])] {
         let sites = ["a", "b", "c"].map(|site| record(site, site, Content::Site(v1::AddedSite::default())));
         let records = sites.into_iter().chain([removal(removed)]).collect();
         let settings = Settings::new(v1::OwnerSettings { records, ..v1::OwnerSettings::default() }).unwrap();

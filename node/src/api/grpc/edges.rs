@@ -1,5 +1,6 @@
 //! `Edges`: tells edges their sites, the salts of these, and each other.
 
+mod mailbox;
 mod roster;
 
 use super::{Inner, Services};
@@ -9,6 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
+use tidemark_model::data::web::visitor::edge_id;
 use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::access::Caller;
@@ -127,5 +129,44 @@ impl v1::edges_server::Edges for EdgeService {
         // After a failure, the edge reports them again.
         self.node.metrics.evictions_at_edges.add(evictions.into());
         Ok(Response::new(reply.into_inner()))
+    }
+
+    async fn relay(
+        &self,
+        request: Request<v1::RelayRequest>,
+    ) -> Result<Response<v1::RelayedMessage>, Status> {
+        let request = request.into_inner();
+        if let Some(mut keeper) = self.keeper().filter(|_| !request.is_forwarded) {
+            return Ok(Response::new(
+                keeper.relay(v1::RelayRequest { is_forwarded: true, ..request }).await?.into_inner(),
+            ));
+        }
+        let caller = edge_id(&request.secret);
+        let mailbox = self.roster.lock().mailbox(caller, request.to)?;
+        mailbox.call(caller, request.call).await.map(Response::new)
+    }
+
+    async fn receive(
+        &self,
+        request: Request<v1::ReceiveRequest>,
+    ) -> Result<Response<v1::ReceiveReply>, Status> {
+        let request = request.into_inner();
+        let receiving = async {
+            if let Some(mut keeper) = self.keeper().filter(|_| !request.is_forwarded) {
+                return Ok(keeper
+                    .receive(v1::ReceiveRequest { is_forwarded: true, ..request })
+                    .await?
+                    .into_inner());
+            }
+            let edge = edge_id(&request.secret);
+            let mailbox = self.roster.lock().mailbox(edge, edge)?;
+            let Some(reply) = request.reply else {
+                return Ok(v1::ReceiveReply { calls: mailbox.fetch().await });
+            };
+            mailbox.answer(reply);
+            Ok(v1::ReceiveReply::default())
+        };
+        let received = self.node.shutdown.run_until_cancelled(receiving).await;
+        received.unwrap_or_else(|| Err(Status::unavailable("the node is stopping"))).map(Response::new)
     }
 }

@@ -197,6 +197,8 @@ pub(crate) async fn edge(host: HostContext, place: Place, sites: Vec<&'static st
     let config = EdgeConfig {
         spool: host.folder().join("spool"),
         other_regions: regions.collect(),
+        // Simulated connections have no address.
+        trusted_proxies: Some(1),
         keep_params: keep_params(place.shared.keeps_page),
         ..EdgeConfig::new(nearest, Sites::parse(sites).unwrap())
     };

@@ -2,7 +2,9 @@
 //!
 //! No node stores any of this, so no backup has a salt. After a restart, the edges bring it back within a second.
 
+use super::mailbox::Mailbox;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::salts::SiteSalts;
@@ -31,6 +33,7 @@ struct KnownEdge {
     contact: v1::EdgeContact,
     sites: BTreeSet<String>,
     seen: Instant,
+    mailbox: Arc<Mailbox>,
 }
 
 impl Roster {
@@ -59,6 +62,7 @@ impl Roster {
             known.seen = Instant::now();
             return Ok(v1::CheckInReply { version: self.version, ..v1::CheckInReply::default() });
         };
+        let mailbox = known.as_ref().map(|known| Arc::clone(&known.mailbox)).unwrap_or_default();
         let former_run =
             known.and_then(|known| if known.run == run { known.former_run } else { Some(known.run) });
         let new_sites = sites.iter().filter(|site| !self.salts.contains_key(&site.site)).count();
@@ -70,7 +74,8 @@ impl Roster {
             )));
         }
         let names = sites.iter().map(|site| site.site.clone()).collect();
-        let edge = KnownEdge { secret, run, former_run, contact, sites: names, seen: Instant::now() };
+        let edge =
+            KnownEdge { secret, run, former_run, contact, sites: names, seen: Instant::now(), mailbox };
         let edges = self.others(id, &edge);
         let is_known = self.edges.get(&id).is_some_and(|known| {
             (known.run, &known.contact, &known.sites) == (edge.run, &edge.contact, &edge.sites)
@@ -103,6 +108,14 @@ impl Roster {
             .map(describe)
             .filter(|other| other.id != caller && !other.sites.is_empty())
             .collect()
+    }
+
+    /// Returns the mailbox of an edge, to itself and to the edges of its sites.
+    pub(super) fn mailbox(&self, caller: u64, owner: u64) -> Result<Arc<Mailbox>, Status> {
+        let both = self.edges.get(&caller).zip(self.edges.get(&owner));
+        let both = both.filter(|(from, to)| caller == owner || !from.sites.is_disjoint(&to.sites));
+        both.map(|(_, to)| Arc::clone(&to.mailbox))
+            .ok_or_else(|| Status::not_found("that edge has not checked in"))
     }
 
     /// Forgets the edges that are gone, and the salts of past days.
