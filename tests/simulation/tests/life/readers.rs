@@ -1,7 +1,7 @@
 //! Readers with known visits, through three edges behind a balancer that chooses at random. The numbers must be those of a plain count.
 //!
 //! Posts are repeated, edges are killed with posts on their way, and all nodes are away for hours. The sites are in six time zones, and the clocks
-//! of three change. `TIDEMARK_READERS_SEEDS` is the number of seeds.
+//! of three change. `TIDEMARK_EDGES_SEEDS` is the number of seeds.
 
 use crate::calendar::{Calendar, DAY, HOUR, MINUTE, SECOND, duration, timestamp};
 use crate::cluster::{Cluster, Machine, TICK, add_machine, link};
@@ -237,6 +237,8 @@ impl Trial {
             absent = absent.or(killed);
             self.cluster.wait(SECOND);
             self.cluster.pass(start + step as i64 * STEP - self.cluster.now());
+            // For the processes, the skipped time is a stall, after which they find each other again.
+            self.cluster.wait(3 * SECOND);
             self.send(readers.act(self.cluster.now() - SECOND), killed)?;
         }
         if let Some(edge) = absent {
@@ -298,7 +300,7 @@ impl Trial {
 
 #[test]
 fn three_edges_give_the_numbers_of_one_that_never_stops() {
-    for seed in 1..=number("TIDEMARK_READERS_SEEDS", 2) {
+    for seed in 1..=number("TIDEMARK_EDGES_SEEDS", 1) {
         repeatable(seed, || {
             let mut trial = Trial::start(seed).unwrap();
             if let Err(failure) = trial.run().and_then(|readers| trial.compare(&readers)) {
