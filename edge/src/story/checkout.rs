@@ -12,6 +12,7 @@ const STEPS: &str = "\
     delivery donate donation gracias grazie invoice join kasse konto login membership merci obrigado order orders ordine pagamento pago \
     paiement panier pay payment pedido plans pricing purchase receipt register shipping signin signup spenden subscribe subscribing \
     subscription success thank thanks thankyou warenkorb winkelwagen zahlung \
+    abmelden activate optout password preferences reset unsubscribe unsubscribed verify \
     agb conditions contact datenschutz impressum kontakt privacy returns terms";
 /// Words that can stand beside these names.
 const FILLERS: &str = "\

@@ -187,6 +187,8 @@ fn a_checkout_is_no_story_unless_its_theme_calls_it_a_post() {
         ("https://pay.harbour.example/a", "Done", KIND, false),
         ("/a", "Thank you for your order! - Harbour News", KIND, false),
         ("/terms-of-service", "Legal", KIND, false),
+        ("/unsubscribe.php?id=7", "Done", KIND, false),
+        ("/reset-password", "Done", KIND, false),
         ("/checkout/enter-your-card", "Card", KIND, false),
         ("https://checkout.harbour.example/enter-your-card", "Card", KIND, false),
         ("/subscribe/choose-your-plan", "Offers", KIND, false),

@@ -181,3 +181,19 @@ async fn a_refund_lowers_the_goal_of_its_order_or_else_that_of_purchases() {
     }
     assert_eq!(totals(&cluster, &["revenue_cents"]).await, json!([9_049]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refund_belongs_only_to_an_event_that_has_an_amount() {
+    let clock = noon();
+    let cluster = start(1, &clock, |_| {}).await;
+    let unpaid = |id| json!({"site": SITE, "kind": "subscribe", "id": id, "url": "/letter", "order": true});
+    post(&cluster, &json!([unpaid("1"), unpaid("2"), unpaid("3")])).await;
+    let sales = [("Kauf", "1", 500), ("subscribe", "2", 70), ("purchase", "p", 9_000)];
+    post(&cluster, &json!(sales.map(|(kind, id, cents)| sale(kind, id, "/thanks", cents)))).await;
+    let refunds = [("1", 100), ("2", 10), ("3", 1_000)];
+    post(&cluster, &json!(refunds.map(|(id, cents)| sale("refund", id, "/admin", cents)))).await;
+    for (goal, cents) in [("Kauf", 400), ("subscribe", 60), ("purchase", 8_000)] {
+        add_goal(&cluster, goal).await;
+        assert_eq!(revenue(&cluster, goal).await, cents, "{goal}");
+    }
+}

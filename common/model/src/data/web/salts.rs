@@ -140,11 +140,11 @@ mod tests {
     #[test]
     fn the_salt_changes_at_local_midnight_also_when_clocks_change() {
         for (zone, midnights) in [
-            ("America/New_York", ["2027-03-14T05:00Z", "2027-03-15T04:00Z"]),
-            ("Europe/Berlin", ["2027-10-30T22:00Z", "2027-10-31T23:00Z"]),
+            ("America/New_York", ["2025-03-09T05:00Z", "2025-03-10T04:00Z"]),
+            ("Europe/Berlin", ["2025-10-25T22:00Z", "2025-10-26T23:00Z"]),
             // This day begins at one o'clock.
-            ("America/Havana", ["2027-03-14T05:00Z", "2027-03-15T04:00Z"]),
-            ("Asia/Kathmandu", ["2027-03-13T18:15Z", "2027-03-14T18:15Z"]),
+            ("America/Havana", ["2025-03-09T05:00Z", "2025-03-10T04:00Z"]),
+            ("Asia/Kathmandu", ["2025-03-08T18:15Z", "2025-03-09T18:15Z"]),
         ] {
             let [start, end] = midnights.map(|text| at(text).as_unix_ms());
             let mut salts = drawn(zone, EventTime::from_unix_ms(start - 1), 0);

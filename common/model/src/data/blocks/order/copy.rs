@@ -400,7 +400,7 @@ impl OrderCopy {
         }
         let BallotBox { shard, producer } =
             spelling_place(&canonical::site_name(&self.site()), self.id_hash, self.shards);
-        spell(&self.kind())
+        spell(&self.kind(), self.contest)
             .into_iter()
             .map(|seq| self.record(BlockId { producer, shard, seq }, winner))
             .collect()

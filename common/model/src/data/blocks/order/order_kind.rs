@@ -5,7 +5,9 @@
 //!
 //! The identity of an order is a hash of its site, kind and id. For the common kinds, the node computes that hash and looks for votes. It cannot
 //! guess any other kind. So such an order spells its kind, in the sequence numbers of a few blocks whose producer depends only on site and id.
+//! An amount that comes after its order does so too, because the votes of that order do not show it as a sale.
 
+use super::claim::{Claim, Contest};
 use super::copy::BallotBox;
 use super::vote::{CLAIM_BITS, Vote};
 use crate::data::blocks::coverage::Coverage;
@@ -44,7 +46,7 @@ impl KindLookup {
         self.common.into_iter().chain([self.spelled])
     }
 
-    /// Returns the kind of the order, or `None` if no order has the id. `read` returns blocks among which are all those of a place.
+    /// Returns the kind of the order, or `None` if no order with an amount has the id. `read` returns blocks among which are all those of a place.
     ///
     /// # Errors
     /// The first error of `read`.
@@ -53,7 +55,8 @@ impl KindLookup {
         read: impl Fn(BallotBox) -> Result<&'a Coverage, E>,
     ) -> Result<Option<String>, E> {
         for (kind, place) in COMMON_KINDS.into_iter().zip(self.common) {
-            if place.seqs(read(place)?).next().is_some() {
+            let mut votes = place.seqs(read(place)?).filter_map(Vote::from_seq);
+            if votes.any(|vote| Claim::unpack(vote.claim).has_amount()) {
                 return Ok(Some(kind.to_owned()));
             }
         }
@@ -67,8 +70,8 @@ pub(super) fn spelling_place(site: &str, id_hash: u64, shards: ShardCount) -> Ba
 }
 
 /// Returns the sequence numbers that spell a kind. They have the form of last votes, so that nodes remember them as long as the order.
-pub(super) fn spell(kind: &str) -> Vec<u64> {
-    if COMMON_KINDS.contains(&kind) {
+pub(super) fn spell(kind: &str, won: Contest) -> Vec<u64> {
+    if won == Contest::Order && COMMON_KINDS.contains(&kind) {
         return Vec::new();
     }
     let checksum = u64::from(checksum(kind.as_bytes()));
@@ -104,7 +107,7 @@ mod tests {
     #[test]
     fn only_a_kind_with_all_its_pieces_is_read() {
         for kind in ["Kauf", "gift5", "Subscription Started", "購入完了", &"x".repeat(MAX_KIND_BYTES)] {
-            let mut seqs = spell(kind);
+            let mut seqs = spell(kind, Contest::Order);
             assert_eq!(read_spelling(seqs.iter().copied()).as_deref(), Some(kind));
             seqs.pop();
             assert_eq!(read_spelling(seqs.into_iter()), None);

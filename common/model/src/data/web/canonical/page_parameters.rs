@@ -31,12 +31,14 @@ const SCRIPTS: &str = "asp aspx cfm cgi jsp php";
 
 /// Parts of the names of parameters that describe a reader, a click or a search.
 const PRIVATE_PARTS: &str = "\
-    affil campaign click clid coupon invit invoice key login mail nonce order passw phone query redirect refer search secret sess signature \
-    source ticket token track user voucher";
+    affil cache campaign cart click clid consent contact coupon counter extid firstname fullname invit invoice key lastname login mail member \
+    nonce order partner passw phone query recipient redirect refer replyto search secret sess signature source subscriber such surname ticket \
+    token track user voucher";
 /// The same for whole words of a name. `cid` is a campaign's id more often than a category's.
 const PRIVATE_WORDS: &str = "\
-    access ad aff at auth cb cid cmp cmpid code customer from hash icid intcmp ito jwt mc medium ncid next ns ocid otp pass pin promo pw pwd q \
-    ref reset return s share si sig smid sort src state tel trk ts uid utm verify via wt xtor";
+    access ad adid aff amp at auth awc cb cid cmp cmpid code customer e from hash icid intcmp irgwc ito jwt k lat lng lon mc medium mmc name ncid \
+    next ns ocid otc otp pass pin promo pw pwd q ref reset return rid s sfmc share si sid sig smid sort spm src state tel term text to trk ts u uid \
+    utm verify via wt xtor zip";
 
 /// Parameters that name a page, in their canonical spelling.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,10 +50,16 @@ impl PageParameters {
 
     /// Returns the parameters of a page by its canonical link.
     pub fn from_link(link: &str) -> Self {
-        let (path, all) = split(link);
+        let (path, mut all) = split(link);
+        // A page is the same with the tags of a campaign. But beside those of a mail stand the ids of its recipient, under any name.
+        let mut tags = LinkTags::default();
+        all.retain(|parameter| {
+            !form_urlencoded::parse(parameter.as_bytes()).any(|(name, value)| tags.take(&name, &value))
+        });
         let last = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
         let has_headline = last.split('-').count() >= HEADLINE_WORDS;
         if !has_headline
+            && !tags.is_mail
             && all.len() <= MAX_PARAMETERS
             && all.iter().all(|parameter| can_name_page(parameter))
         {
@@ -126,7 +134,6 @@ fn split(address: &str) -> (&str, Vec<String>) {
 fn can_name_page(parameter: &str) -> bool {
     let Some((name, value)) = form_urlencoded::parse(parameter.as_bytes()).next() else { return false };
     parameter.len() <= MAX_PARAMETER_BYTES
-        && !LinkTags::default().take(&name, &value)
         && !session::is_session(&name, &value)
         && !is_private_name(&name.to_ascii_lowercase())
         && is_public_value(&value)
@@ -138,10 +145,10 @@ fn is_private_name(name: &str) -> bool {
         || name.split(|letter: char| !letter.is_alphabetic()).any(|word| is_among(PRIVATE_WORDS, word))
 }
 
-/// Returns false for an empty value, an address of a person or a page, and a random text.
+/// Returns false for an empty value, typed words, an address of a person or a page, and a random text.
 fn is_public_value(value: &str) -> bool {
     !value.is_empty()
-        && !value.contains('@')
+        && !value.contains(['@', ' ', '+'])
         && !value.contains("://")
         && !value.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_random)
 }
@@ -173,19 +180,28 @@ mod tests {
                 "/index.php?option=com_content&amp;view=article&id=7#top",
                 "option=com_content&view=article&id=7",
             ),
-            ("/rezept?gericht=grüne soße", "gericht=gr%C3%BCne%20so%C3%9Fe"),
+            ("/rezept?gericht=grüne-soße", "gericht=gr%C3%BCne-so%C3%9Fe"),
+            ("/recipe?dish=pie&fbclid=x&utm_source=y", "dish=pie"),
             ("/watch?v=aB3dE6gH9jK", "v=aB3dE6gH9jK"),
             ("/a", ""),
             ("/a#b?c=d", ""),
-            ("/item?id=7&utm_source=x&mine=1", "id=7"),
+            ("/item?id=7&mc_cid=x&mine=1", "id=7"),
             ("/?story=storm&PHPSESSID=1&mine=1", "story=storm"),
             ("/a?token=abc", ""),
             ("/a?resetKey=abc", ""),
             ("/a?ref=home", ""),
             ("/a?wt.mc_id=7", ""),
             ("/?s=ann+smith", ""),
-            ("/a?to=ann%40b.example", ""),
-            ("/a?to=https://b.example/", ""),
+            ("/a?who=ann+smith", ""),
+            ("/a?who=%2B49301234", ""),
+            ("/a?who=ann%40b.example", ""),
+            ("/a?back=https://b.example/", ""),
+            ("/a?firstname=Ann", ""),
+            ("/a?subscriber_id=4711", ""),
+            ("/a?lat=52.5&lon=13.4", ""),
+            ("/a?guccounter=1", ""),
+            ("/a?replytocom=17", ""),
+            ("/?term=divorce", ""),
             ("/a?x=3a4f0cd2b1e9", ""),
             ("/a?id=123e4567-e89b-12d3-a456-426614174000", ""),
             ("/a?t=1700000000", ""),

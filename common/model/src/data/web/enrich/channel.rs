@@ -331,6 +331,8 @@ mod tests {
             gclid=x&utm_source=google&utm_medium=organic               | -                            | -         | Google      | paid search
             gclid=x                                                    | -                            | facebook  | Google      | paid search
             dclid=x                                                    | -                            | -         | Google      | display
+            dclid=x&utm_source=facebook&utm_medium=paid_social         | -                            | -         | Facebook    | paid social
+            dclid=x&utm_medium=email                                   | -                            | -         | Google      | email
             ttclid=x                                                   | -                            | -         | TikTok      | paid social";
         let sources = Sources::built_in();
         for line in table.lines().skip(1) {

@@ -112,7 +112,7 @@ pub struct LinkTags {
     pub(super) is_banner: bool,
     /// Source that has added its id for any click.
     pub(super) network: Option<&'static str>,
-    pub(super) is_mail: bool,
+    pub(crate) is_mail: bool,
 }
 
 impl LinkTags {

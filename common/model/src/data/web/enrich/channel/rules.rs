@@ -84,11 +84,13 @@ impl Signals<'_> {
 
     fn paid(&self, medium: &str, campaign: &str) -> Option<&'static str> {
         let is_banner = for_medium(medium) == Some("display");
-        let has_click_id = self.tags.advertisement.is_some();
+        // The server of Google's banners also counts the clicks on mails and on the ads of other networks, which then have a medium.
+        let has_banner_id = self.tags.is_banner && medium.is_empty();
+        let has_click_id = has_banner_id || (self.tags.advertisement.is_some() && !self.tags.is_banner);
         if !has_click_id && !is_paid_medium(medium) {
             return is_banner.then_some("display");
         }
-        if has_click_id && (is_banner || self.tags.is_banner || self.referrer.ends_with(BANNER_HOST)) {
+        if has_click_id && (is_banner || has_banner_id || self.referrer.ends_with(BANNER_HOST)) {
             return Some("display");
         }
         let category = if is_shopping(campaign) {
