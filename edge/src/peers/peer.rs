@@ -1,7 +1,7 @@
 //! Calls to one other edge.
 //!
-//! One task sends changes, one call at a time. It calls twice a second at least, and so learns if the edge is there. Another task gathers posts,
-//! and has several calls open, because each waits for a batch of the other edge.
+//! One task copies the memory, one call at a time. It calls twice a second at least, and so learns if the edge is there. Another task sends the
+//! changes of each batch at once. A third one gathers posts, and has several calls open, because each waits for a batch of the other edge.
 
 use super::message::{self, Call, Outcome, Reply, Standing};
 use super::{Peers, STALE_AFTER};
@@ -9,6 +9,9 @@ use crate::readers::Changes;
 use axum::body::Body;
 use axum::http::Request;
 use bytes::Bytes;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,6 +38,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 const CALL_BYTES: usize = 1 << 20;
 /// Beyond these unsent changes, the edge gets a new copy of the memory instead.
 const MAX_QUEUED_BYTES: usize = 12 << 20;
+/// Changes do not wait for the reply to earlier ones, because a crash would lose them meanwhile.
+const OPEN_CHANGES: usize = 4;
 
 /// Another edge. Its tasks end when it is dropped.
 pub(crate) struct Peer {
@@ -58,6 +63,8 @@ struct Connection {
     sites: RwLock<BTreeSet<String>>,
     state: watch::Sender<PeerState>,
     changes: Mutex<QueuedChanges>,
+    has_changes: Notify,
+    /// Asks for a call that finds out how the edge is.
     wake: Notify,
 }
 
@@ -84,7 +91,8 @@ struct PeerState {
 #[derive(Default)]
 struct QueuedChanges {
     bytes: Vec<u8>,
-    has_overflowed: bool,
+    /// True if some are lost, so that the edge needs a new copy.
+    has_gap: bool,
 }
 
 impl Peer {
@@ -99,16 +107,18 @@ impl Peer {
             sites: RwLock::new(described.sites.iter().cloned().collect()),
             state: watch::Sender::default(),
             changes: Mutex::default(),
+            has_changes: Notify::new(),
             wake: Notify::new(),
         });
         let (posts, queued) = mpsc::unbounded_channel();
         let stop: CancellationToken = peers.closed.child_token();
-        let changes = Arc::clone(&connection).send_changes(Arc::clone(peers));
-        tokio::spawn(stop.clone().run_until_cancelled_owned(changes));
-        tokio::spawn(
-            stop.clone()
-                .run_until_cancelled_owned(Arc::clone(&connection).send_posts(Arc::clone(peers), queued)),
-        );
+        for task in [
+            Arc::clone(&connection).send_memory(Arc::clone(peers)).boxed(),
+            Arc::clone(&connection).send_changes(Arc::clone(peers)).boxed(),
+            Arc::clone(&connection).send_posts(Arc::clone(peers), queued).boxed(),
+        ] {
+            tokio::spawn(stop.clone().run_until_cancelled_owned(task));
+        }
         Some(Arc::new(Self { id: described.id, connection, posts, _stop: stop.drop_guard() }))
     }
 
@@ -177,15 +187,15 @@ impl Peer {
             queued.bytes.extend_from_slice(changes);
         }
         if queued.bytes.len() > MAX_QUEUED_BYTES {
-            *queued = QueuedChanges { bytes: Vec::new(), has_overflowed: true };
+            *queued = QueuedChanges { bytes: Vec::new(), has_gap: true };
         }
-        self.connection.wake.notify_one();
+        self.connection.has_changes.notify_one();
     }
 
     pub(super) async fn until_changes_are_sent(&self) {
         let mut state = self.connection.state.subscribe();
         let before = state.borrow().drained;
-        self.connection.wake.notify_one();
+        self.connection.has_changes.notify_one();
         _ = state.wait_for(|state| state.standing.is_none() || state.drained > before).await;
     }
 }
@@ -229,6 +239,37 @@ impl MemoryCopy {
 
 impl Connection {
     async fn send_changes(self: Arc<Self>, peers: Arc<Peers>) {
+        let mut calls: FuturesUnordered<BoxFuture<'_, bool>> = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                Some(has_answered) = calls.next() => {
+                    let mut queued = self.changes.lock();
+                    queued.has_gap |= !has_answered;
+                    if calls.is_empty() && queued.bytes.is_empty() {
+                        self.state.send_modify(|state| state.drained += 1);
+                    }
+                }
+                () = self.has_changes.notified(), if calls.len() < OPEN_CHANGES => {
+                    calls.push(self.tell(&peers, std::mem::take(&mut self.changes.lock().bytes), false).boxed());
+                }
+            }
+        }
+    }
+
+    /// Sends changes, and notes the reply. Returns true if there is one.
+    async fn tell(&self, peers: &Peers, changes: Vec<u8>, has_sent_memory: bool) -> bool {
+        let call = Call { has_sent_memory, changes: &changes, ..self.empty_call(peers) };
+        let way = self.state.borrow().way;
+        let reply = timeout(STALE_AFTER, self.call(peers, &call, way))
+            .await
+            .unwrap_or_else(|_| Err("it is silent".to_owned()));
+        let has_answered = reply.is_ok();
+        self.note_reply(peers, way, reply.map(|reply| reply.standing));
+        has_answered
+    }
+
+    async fn send_memory(self: Arc<Self>, peers: Arc<Peers>) {
         let mut roster_changes = peers.changes.subscribe();
         let mut planned = None;
         let mut copy = MemoryCopy::default();
@@ -239,9 +280,7 @@ impl Connection {
                 self.probe(&peers).await;
             }
             let run = self.state.borrow().standing.map(|standing| standing.run);
-            let QueuedChanges { bytes: mut changes, has_overflowed } =
-                std::mem::take(&mut *self.changes.lock());
-            if has_overflowed || copy.run != run {
+            if std::mem::take(&mut self.changes.lock().has_gap) || copy.run != run {
                 copy = MemoryCopy { run, ..MemoryCopy::default() };
                 planned = None;
             }
@@ -249,17 +288,9 @@ impl Connection {
             if planned.replace(roster) != Some(roster) {
                 copy.plan(&peers, self.edge);
             }
-            let has_sent_memory = copy.add_to(&mut changes, &peers).await && run.is_some();
-            let call = Call { has_sent_memory, changes: &changes, ..self.empty_call(&peers) };
-            let way = self.state.borrow().way;
-            let reply = timeout(STALE_AFTER, self.call(&peers, &call, way))
-                .await
-                .unwrap_or_else(|_| Err("it is silent".to_owned()));
-            let has_answered = reply.is_ok();
-            self.note_reply(&peers, way, reply.map(|reply| reply.standing));
-            if self.changes.lock().bytes.is_empty() {
-                self.state.send_modify(|state| state.drained += 1);
-            }
+            let mut pieces = Vec::new();
+            let has_sent_memory = copy.add_to(&mut pieces, &peers).await && run.is_some();
+            let has_answered = self.tell(&peers, pieces, has_sent_memory).await;
             if !has_answered && self.state.borrow().failures % WAYS == 1 {
                 continue;
             }
