@@ -2,7 +2,7 @@
 //!
 //! A file keeps the last two, so that an edge also has them after a restart while the nodes are away.
 
-use super::Peers;
+use super::{Peers, Roster};
 use crate::private_file;
 use crate::readers::old_files;
 use crate::sites::Sites;
@@ -38,6 +38,8 @@ struct StoredState {
     sites: Vec<v1::SiteSalts>,
     #[prost(message, repeated, tag = "3")]
     edges: Vec<v1::OtherEdge>,
+    #[prost(message, repeated, tag = "4")]
+    former_edges: Vec<v1::OtherEdge>,
 }
 
 pub(crate) struct CheckIn {
@@ -79,6 +81,7 @@ impl CheckIn {
             draw_secret(peers)?;
         } else {
             peers.set_secret(stored.secret.clone());
+            peers.roster.write().former.clone_from(&stored.former_edges);
             peers.set_others(&stored.edges);
         }
         peers.parts.memory.salts.merge(&stored.sites, clock.now());
@@ -217,13 +220,12 @@ impl CheckIn {
     }
 
     async fn store(&mut self) {
-        let state = StoredState {
-            secret: self.peers.roster.read().secret.clone(),
-            sites: self.peers.parts.memory.salts.shared(self.clock.now()),
-            edges: Vec::new(),
+        let sites = self.peers.parts.memory.salts.shared(self.clock.now());
+        let state = {
+            let Roster { secret, others, former, .. } = &*self.peers.roster.read();
+            let edges = others.values().map(|peer| peer.describe()).collect();
+            StoredState { secret: secret.clone(), sites, edges, former_edges: former.clone() }
         };
-        let state =
-            StoredState { edges: self.peers.all().iter().map(|peer| peer.describe()).collect(), ..state };
         if state == self.stored {
             return;
         }

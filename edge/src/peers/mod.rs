@@ -46,6 +46,7 @@ const CATCH_UP: Duration = Duration::from_secs(30);
 /// Age from which a call is not acted on. Its sender may have given up on this edge, and placed the posts elsewhere.
 const STALE_AFTER: Duration = Duration::from_secs(2);
 const LAST_CHANGES: Duration = Duration::from_secs(1);
+const MAX_FORMER_EDGES: usize = 16;
 
 pub(crate) struct PeersParts {
     pub(crate) memory: Arc<ReaderMemory>,
@@ -80,6 +81,8 @@ struct Roster {
     secret: Bytes,
     id: u64,
     others: BTreeMap<u64, Arc<Peer>>,
+    /// Edges that have left, the latest first. One may return while no node can introduce it.
+    former: Vec<v1::OtherEdge>,
     /// Node that has answered last.
     node: Option<EdgesClient<Link>>,
 }
@@ -210,16 +213,23 @@ impl Peers {
     }
 
     /// Notes what a call says of its sender. Returns false if it is too old for its posts to count.
-    pub(crate) fn note_call(&self, caller: u64, call: &Call<'_>) -> bool {
+    pub(crate) fn note_call(self: &Arc<Self>, caller: u64, call: &Call<'_>) -> bool {
         let own = self.standing();
         let seen = call.last_seen.filter(|seen| seen.run == own.run);
         let peer = self.roster.read().others.get(&caller).cloned();
+        let peer = peer.or_else(|| self.take_back(caller));
         if peer.is_some_and(|peer| peer.note_call(call.caller, call.has_sent_memory && seen.is_some())) {
             self.note_change();
         }
         seen.is_some_and(|seen| {
             Duration::from_millis(own.clock_ms.saturating_sub(seen.clock_ms)) < STALE_AFTER
         })
+    }
+
+    fn take_back(self: &Arc<Self>, edge: u64) -> Option<Arc<Peer>> {
+        let mut roster = self.roster.write();
+        let peer = Peer::start(self, roster.former.iter().find(|former| former.id == edge)?)?;
+        Some(Arc::clone(roster.others.entry(edge).or_insert(peer)))
     }
 
     fn set_secret(&self, secret: Bytes) {
@@ -244,8 +254,15 @@ impl Peers {
                 others.insert(described.id, peer);
             }
         }
-        others.extend(before.into_iter().filter(|(_, peer)| peer.standing().is_some()));
-        self.roster.write().others = others;
+        others.extend(before.extract_if(.., |_, peer| peer.standing().is_some()));
+        let mut roster = self.roster.write();
+        roster.others = others;
+        roster
+            .former
+            .retain(|edge| !before.contains_key(&edge.id) && named.iter().all(|named| named.id != edge.id));
+        roster.former.splice(..0, before.values().map(|peer| peer.describe()));
+        roster.former.truncate(MAX_FORMER_EDGES);
+        drop(roster);
         self.note_change();
     }
 

@@ -32,9 +32,9 @@ async fn accept(
         tokio::spawn(async move {
             tokio::select! {
                 biased;
-                // The client is gone, so the handler and its response are dropped.
-                _ = gone => {}
                 () = responding => {}
+                // As in hyper, the handler has had its turn before it is dropped with its response.
+                _ = gone => {}
             }
         });
     }
