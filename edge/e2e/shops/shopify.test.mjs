@@ -2,7 +2,10 @@
 
 import assert from "node:assert/strict";
 import { createHmac, randomUUID } from "node:crypto";
-import { after, before, test } from "node:test";
+import { readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { after, before, beforeEach, mock, test } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
 import { EDGE, HOME, eventually } from "../real/proxied-world.mjs";
 import { until } from "../world.mjs";
 import { Recipe } from "./recipe.mjs";
@@ -11,6 +14,9 @@ import { DAY_MS, ShopWorld, html } from "./shop-world.mjs";
 const recipe = new Recipe("shopify");
 const [REPORT, PIXEL, WEBHOOK] = recipe.blocks("js");
 const KEY = "only-for-tests";
+/** Shopify's limits for a webhook. It deletes the webhook if the last retry fails. */
+const RETRIES = 8;
+const REPLY_LIMIT_MS = 5000;
 
 /** The sandbox has no storage of its own. Shopify lends it that of the top frame. */
 const SANDBOX = `<script>
@@ -24,6 +30,18 @@ const SANDBOX = `<script>
 class Shopify extends ShopWorld {
   /** Attributes of the latest buyer's cart. */
   cart;
+  isWebhookDeleted = false;
+  /** Callback that gets the replies to the server's posts in place of the edge. */
+  edgeFault;
+
+  /** A single node accepts older events than a cluster does. */
+  schema() {
+    return ["--accept-late", "48h"];
+  }
+
+  pass(request, reply) {
+    return this.edgeFault ? this.edgeFault(reply) : super.pass(request, reply);
+  }
 
   sites() {
     return recipe.blocks("text")[0].replace("--sites ", "");
@@ -41,12 +59,28 @@ class Shopify extends ShopWorld {
 
 let world;
 let server;
+let queue;
+/** Callback of the server's timer. The tests call it in place of waiting. */
+let runTimer;
 let transactions = 0;
+
+/** Loads the server's code as a new module, which has nothing in memory. */
+async function startServer() {
+  const code = `${WEBHOOK}\n${REPORT}\n// ${randomUUID()}`.replace(/(?<=const QUEUE = )".*?"/, JSON.stringify(queue));
+  const timer = mock.method(globalThis, "setInterval", (callback) => (runTimer = callback));
+  server = await world.importServer(code).finally(() => timer.mock.restore());
+}
 
 before(async () => {
   world = await Shopify.start();
   await world.startBrowser();
-  server = await world.importServer(`${WEBHOOK}\n${REPORT}`);
+  queue = join(world.folder, "queue");
+  await startServer();
+});
+
+beforeEach(() => {
+  world.isWebhookDeleted = false;
+  world.edgeFault = undefined;
 });
 
 after(() => world?.end());
@@ -57,6 +91,7 @@ function newOrder(amount, currency, attributes = {}) {
   return {
     token: randomUUID(),
     checkout_token: randomUUID(),
+    source_name: "web",
     processed_at: daysAgo(0),
     note_attributes: Object.entries(attributes).map(([name, value]) => ({ name, value })),
     total_price_set: { shop_money: { amount: "1.00", currency_code: "CAD" }, presentment_money: { amount, currency_code: currency } },
@@ -93,6 +128,18 @@ async function deliver(order, key = KEY) {
   return (await server.webhook(new Request(HOME, { method: "POST", headers, body }), KEY)).status;
 }
 
+/** Delivers an order with Shopify's retries. */
+async function notify(order) {
+  if (world.isWebhookDeleted) return;
+  for (let attempt = 0; attempt <= RETRIES; attempt++) {
+    const status = await Promise.race([deliver(order).catch(() => 500), pause(REPLY_LIMIT_MS, 504, { ref: false })]);
+    if (status === 200) return;
+  }
+  world.isWebhookDeleted = true;
+}
+
+const expectQueued = (count) => eventually(() => readdirSync(queue).length, count);
+
 /** Each test has a currency of its own. */
 function expectRevenue(row) {
   return eventually(async () => (await recipe.revenue(world.http)).filter((other) => other[1] === row[1]), [row]);
@@ -117,11 +164,52 @@ test("an order without a cart gets its source from the pixel, which comes after 
   await expectRevenue(["summer", "JPY", 1, 1200]);
 });
 
-test("an order without a pixel keeps its source through an outage of the edge", async () => {
-  const { order } = await buy("autumn", "4.125", "KWD");
-  await world.duringOutage(() => assert.rejects(deliver(order), /503/));
+for (const [fault, currency, edgeFault] of [
+  ["answers 503", "KWD", (reply) => reply.writeHead(503).end()],
+  ["answers 403", "BHD", (reply) => reply.writeHead(403).end()],
+  ["hangs", "JOD", (reply) => setTimeout(() => reply.destroy(), REPLY_LIMIT_MS + 500)],
+]) {
+  test(`the webhook and an order without a pixel outlast an edge that ${fault}, and a restart of the server`, async (t) => {
+    const log = t.mock.method(console, "error", () => {});
+    const { order } = await buy("autumn", "4.125", currency);
+    world.edgeFault = edgeFault;
+    await notify(order);
+    assert.ok(!world.isWebhookDeleted, "Shopify has deleted the webhook");
+    await until("the server logs the failure", () => log.mock.callCount());
+    world.edgeFault = undefined;
+    await startServer();
+    await runTimer();
+    await expectRevenue(["autumn", currency, 1, 4125]);
+    refund(order, "1.000");
+    await notify(order);
+    await expectRevenue(["autumn", currency, 1, 3125]);
+    await expectQueued(0);
+  });
+}
+
+test("an order counts after three days in the queue", async (t) => {
+  const log = t.mock.method(console, "error", () => {});
+  const { order } = await buy("easter", "8.00", "SEK");
+  await world.duringOutage(async () => {
+    const past = Date.parse(daysAgo(3));
+    const clock = t.mock.method(Date, "now", () => past);
+    assert.equal(await deliver({ ...order, processed_at: daysAgo(0) }), 200);
+    await until("the server logs the failure", () => log.mock.callCount());
+    clock.mock.restore();
+  });
+  await runTimer();
+  await expectRevenue(["easter", "SEK", 1, 800]);
+});
+
+test("orders of other channels do not count, nor do their refunds", async () => {
+  const { order } = await buy("poster", "10.00", "CHF");
+  for (const source_name of ["pos", "shopify_draft_order", "amazon"]) {
+    const other = { ...order, source_name, checkout_token: randomUUID(), refunds: [] };
+    refund(other, "1.00");
+    assert.equal(await deliver(other), 200);
+  }
   await deliver(order);
-  await expectRevenue(["autumn", "KWD", 1, 4125]);
+  await expectRevenue(["poster", "CHF", 1, 1000]);
 });
 
 test("an update of an old order sends only its new refund", async () => {
@@ -138,4 +226,19 @@ test("orders without a checkout count without a source, but only with the right 
     assert.equal(await deliver({ ...newOrder("3.00", "USD"), checkout_token: null, processed_at: daysAgo(0.1) }, key), status);
   }
   await expectRevenue(["", "USD", 2, 600]);
+});
+
+test("a broken file stays in the queue, and holds up no order", async (t) => {
+  const log = t.mock.method(console, "error", () => {});
+  const { order } = await buy("radio", "6.00", "DKK");
+  await world.duringOutage(async () => {
+    await deliver(order);
+    await until("the server logs the failure", () => log.mock.callCount());
+  });
+  // This name sorts first.
+  writeFileSync(join(queue, "0.json"), "{");
+  await runTimer();
+  await expectRevenue(["radio", "DKK", 1, 600]);
+  assert.deepEqual(readdirSync(queue), ["0.json"]);
+  assert.match(log.mock.calls.at(-1).arguments.join(" "), /0\.json/);
 });
