@@ -70,7 +70,7 @@ fn request(address: &str, start: &str, headers: &str, body: &str) -> String {
     let length = body.len();
     write!(
         stream,
-        "{start} HTTP/1.1\r\nhost: x\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
+        "{start} HTTP/1.1\r\nhost: localhost\r\n{headers}content-length: {length}\r\nconnection: close\r\n\r\n{body}"
     )
     .unwrap();
     let mut reply = String::new();
@@ -126,7 +126,7 @@ fn a_kind_that_a_goal_counts_gets_no_notice() {
 fn the_edge_of_a_page_tells_what_it_would_turn_away() {
     let pages = TcpListener::bind("127.0.0.1:0").unwrap();
     let origin = format!("http://{}", pages.local_addr().unwrap());
-    let world = World::start(&format!("a.example={origin},b.example"));
+    let world = World::start_with(&format!("a.example={origin},b.example"), &["--trusted-proxies", "0"]);
     let edge = world.edge.clone();
     // The path of a page is the site that its tracker names.
     thread::spawn(move || {

@@ -39,6 +39,8 @@ pub(super) struct ReceivedPost<'a> {
     post: Post<'a>,
     /// Edge that has got the request.
     edge: u64,
+    /// Set if the post has no id, and that edge passes it on. It may do so twice.
+    pass: Option<(u64, u64)>,
     address: IpAddr,
     place: Option<Place>,
     #[serde(serialize_with = "as_bytes")]
@@ -46,6 +48,8 @@ pub(super) struct ReceivedPost<'a> {
     brands: &'a str,
     platform: &'a str,
     is_prefetch: bool,
+    /// False if that edge has no rate for addresses, as one for a site's own servers.
+    limits_values: bool,
     /// By this, a retry of a post without an id is recognised. It may be empty.
     #[serde(serialize_with = "as_bytes")]
     content: &'a [u8],
@@ -122,7 +126,9 @@ impl AppState {
         }
         let site = self.site(&post.site)?;
         let reported = self.proxies.place(client, headers);
+        let owner = self.peers.owner(&site);
         let received = ReceivedPost {
+            pass: (owner.is_some() && post.id.is_none()).then(|| self.peers.next_pass()),
             content: if post.id.is_none() { &content } else { &[] },
             post,
             edge: self.peers.id(),
@@ -132,8 +138,9 @@ impl AppState {
             brands: hint(headers, &BRANDS),
             platform: hint(headers, &PLATFORM),
             is_prefetch: is_prefetch(headers),
+            limits_values: self.new_values.has_limit(),
         };
-        let Some(owner) = self.peers.owner(&site) else {
+        let Some(owner) = owner else {
             return self
                 .place(site, received, &content, |site, events| self.admit(site, client.address, events));
         };
@@ -166,7 +173,19 @@ impl AppState {
         content: &Bytes,
         admit: impl FnOnce(&str, usize) -> Result<(), ApiError>,
     ) -> Result<TakenPost<'_>, ApiError> {
-        let ReceivedPost { post, edge, address, place, agent, brands, platform, is_prefetch, .. } = received;
+        let ReceivedPost {
+            post,
+            edge,
+            pass,
+            address,
+            place,
+            agent,
+            brands,
+            platform,
+            is_prefetch,
+            limits_values,
+            ..
+        } = received;
         let Post { sent_ms, id, events, trail, asks_for_visit, may_hold_sales, .. } = post;
         let asks_for_visit = asks_for_visit && !events.iter().flatten().any(PostedEvent::is_relayed);
         let ReaderMemory { visits, retries, .. } = &*self.memory;
@@ -190,7 +209,17 @@ impl AppState {
         let sender = id.as_deref().map(|id| (id, PostSender::new(edge, &events)));
         let key = || post_key(sender, content, &context);
         // An early return drops `counted` first, so that the attempt knows that it has failed.
-        let (attempt, counted) = match retries.begin(site, key(), Arrival { now, times }) {
+        let begun = retries.begin(site, key(), Arrival { now, times }).and_then(|(attempt, mut counted)| {
+            if let Some((run, number)) = pass {
+                retries.identify(
+                    site,
+                    PostHash::of_key(&run.to_be_bytes(), &number.to_be_bytes()),
+                    &mut counted,
+                )?;
+            }
+            Ok((attempt, counted))
+        });
+        let (attempt, counted) = match begun {
             Ok(begun) => begun,
             Err(Earlier::Counted(Arrival { now, times })) => {
                 let first = RequestContext { now, times, is_retry: true, ..context };
@@ -208,9 +237,9 @@ impl AppState {
         let trail = trail.map(|trail| visits.trail(trail, &self.builder, &context, &rules.own_defaults));
         let told = ToldVisits { by_event, trail, asks_for_visit };
         let Placed { changes, doubts } = visits.place(site, &mut events, told, now, &mut result);
-        for (dimension, values) in
-            self.new_values.cap(&mut events, site, address, now, rules.schema.as_deref())
-        {
+        let capped = limits_values
+            .then(|| self.new_values.cap(&mut events, site, address, now, rules.schema.as_deref()));
+        for (dimension, values) in capped.into_iter().flatten() {
             self.metrics.values_capped.add(values);
             self.warnings.new_values(site, &dimension);
             result.ignored.insert(dimension);

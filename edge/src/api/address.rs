@@ -62,7 +62,7 @@ impl TrustedProxies {
             return direct;
         }
         if !self.trusts_any_connection && !self.is_own(connected) {
-            return beyond_cdn(direct, headers, 0);
+            return self.beyond_cdn(direct, headers, 0);
         }
         let proxied = Client { is_proxied: true, ..direct };
         let named = self.header.as_ref().map(HeaderName::as_str).and_then(|name| {
@@ -71,25 +71,46 @@ impl TrustedProxies {
         if let Some(address) = named {
             return Client { address, ..proxied };
         }
-        let mut address = connected;
-        let mut hops = 0;
-        match self.count {
+        let (address, hops) = match self.count {
             Some(count) => {
-                (address, hops) =
-                    reported(headers, FORWARDED_FOR, count).map_or((connected, 0), |address| (address, count))
+                reported(headers, FORWARDED_FOR, count).map_or((connected, 0), |address| (address, count))
             }
-            // Each entry was written by the sender after it.
-            None => {
-                while hops < MAX_HOPS
-                    && self.is_own(address)
-                    && let Some(earlier) = reported(headers, FORWARDED_FOR, hops + 1)
-                {
-                    address = earlier;
-                    hops += 1;
-                }
-            }
+            None => self.beyond_own(connected, headers, 0),
+        };
+        self.beyond_cdn(Client { address, ..proxied }, headers, hops)
+    }
+
+    /// Returns the first address that is none of our proxies, with its position from the end of `X-Forwarded-For`. Each entry was written by the
+    /// sender after it.
+    fn beyond_own(&self, mut address: IpAddr, headers: &HeaderMap, mut hops: u32) -> (IpAddr, u32) {
+        while hops < MAX_HOPS
+            && self.is_own(address)
+            && let Some(earlier) = reported(headers, FORWARDED_FOR, hops + 1)
+        {
+            address = earlier;
+            hops += 1;
         }
-        beyond_cdn(Client { address, ..proxied }, headers, hops)
+        (address, hops)
+    }
+
+    /// Returns the reader, if the client so far is a server of a CDN. `hops` entries of `X-Forwarded-For` lie between that server and the edge.
+    fn beyond_cdn(&self, mut client: Client, headers: &HeaderMap, mut hops: u32) -> Client {
+        if let Some(seen) =
+            reported(headers, CLOUDFLARE.as_str(), 1).filter(|_| cdn::is_cloudflare(client.address))
+        {
+            // The site's own proxy may stand before the CDN, which then reports the place of that proxy.
+            let (address, _) = self.beyond_own(seen, headers, hops + 1);
+            return Client { address, is_proxied: true, is_behind_cloudflare: address == seen };
+        }
+        // Fastly's own header has what the reader has sent, unless the service replaces it.
+        while hops < MAX_HOPS
+            && let Some(seen) =
+                reported(headers, FORWARDED_FOR, hops + 1).filter(|_| cdn::is_fastly(client.address))
+        {
+            (client.address, hops) = self.beyond_own(seen, headers, hops + 1);
+            client.is_proxied = true;
+        }
+        client
     }
 
     fn is_own(&self, address: IpAddr) -> bool {
@@ -118,24 +139,6 @@ impl TrustedProxies {
         headers.keys().find(|name| PROXY_HEADERS.contains(&name.as_str()))?;
         PROXY_HEADERS.into_iter().find(|name| headers.contains_key(*name))
     }
-}
-
-/// Returns the reader, if the client so far is a server of a CDN. `hops` entries of `X-Forwarded-For` lie between that server and the edge.
-fn beyond_cdn(mut client: Client, headers: &HeaderMap, mut hops: u32) -> Client {
-    if let Some(address) =
-        reported(headers, CLOUDFLARE.as_str(), 1).filter(|_| cdn::is_cloudflare(client.address))
-    {
-        return Client { address, is_proxied: true, is_behind_cloudflare: true };
-    }
-    // Fastly's own header has what the reader has sent, unless the service replaces it.
-    while hops < MAX_HOPS
-        && let Some(address) =
-            reported(headers, FORWARDED_FOR, hops + 1).filter(|_| cdn::is_fastly(client.address))
-    {
-        client = Client { address, is_proxied: true, ..client };
-        hops += 1;
-    }
-    client
 }
 
 /// Returns an address in a header by its position from the end, which starts at 1.
@@ -243,5 +246,19 @@ mod tests {
         assert_eq!(of(&["1.2.3.4"], 2), "10.0.0.9");
         assert_eq!(of(&[], 1), "10.0.0.9");
         assert_eq!(of(&["unknown"], 1), "10.0.0.9");
+    }
+
+    #[test]
+    fn a_listed_proxy_before_cloudflare_is_no_reader() {
+        let proxies = TrustedProxies::new(None, None, cdn::networks("127.0.0.0/8 198.51.100.7/32"));
+        let client = |seen: &str| {
+            let chain = format!("192.0.2.1, 81.2.0.1, {seen}, 104.16.0.1");
+            let headers = HeaderMap::from_iter([
+                (HeaderName::from_static(FORWARDED_FOR), chain.parse().unwrap()),
+                (CLOUDFLARE, seen.parse().unwrap()),
+            ]);
+            proxies.client(Ipv4Addr::LOCALHOST.into(), &headers).address.to_string()
+        };
+        assert_eq!([client("198.51.100.7"), client("198.51.100.8")], ["81.2.0.1", "198.51.100.8"]);
     }
 }

@@ -162,14 +162,13 @@ pub(crate) async fn metrics(State(app): State<Arc<AppState>>) -> Response {
 }
 
 pub(crate) async fn readyz(State(app): State<Arc<AppState>>) -> Response {
-    match app.intake.check() {
-        Ok(_) => axum::Json(json!({ "ready": true })).into_response(),
-        Err(error) => {
-            let message = error.to_string();
-            let body = json!({ "ready": false, "code": "unavailable", "message": message, "field": null });
-            (StatusCode::SERVICE_UNAVAILABLE, axum::Json(body)).into_response()
-        }
-    }
+    let message = match app.intake.check() {
+        Ok(_) if app.peers.has_joined() => return axum::Json(json!({ "ready": true })).into_response(),
+        Ok(_) => "the edge waits for the visits that other edges know".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    let body = json!({ "ready": false, "code": "unavailable", "message": message, "field": null });
+    (StatusCode::SERVICE_UNAVAILABLE, axum::Json(body)).into_response()
 }
 
 pub(crate) async fn wrong_method(method: Method, uri: Uri) -> Response {

@@ -84,6 +84,9 @@ pub(crate) fn answer_relayed(app: &Arc<AppState>, shutdown: CancellationToken) {
 }
 
 async fn reply(app: &AppState, caller: u64, sealed: &[u8]) -> Option<Vec<u8>> {
+    if app.peers.is_refused() {
+        return None;
+    }
     let key = app.peers.key_for(caller);
     let plain = Bytes::from(message::open(&key, message::CALL, sealed)?);
     let call: Call<'_> = postcard::from_bytes(&plain).ok()?;

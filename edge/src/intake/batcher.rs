@@ -8,6 +8,7 @@ use super::repeats::OwnEvents;
 use super::spool_shares::SpoolShares;
 use super::{IncomingEvents, IntakeParts, IntakeRules, TakeError, waiter};
 use crate::config::EdgeConfig;
+use crate::peers::message::Fitness;
 use crate::readers::log::{OpenBatch, ReaderLog};
 use crate::readers::{Changes, ReaderMemory};
 use std::collections::{BTreeSet, VecDeque};
@@ -285,7 +286,11 @@ impl EventBatcher {
             None if was_full => tracing::info!("the edge accepts events again"),
             _ => {}
         }
-        self.work.peers.set_has_room(full.is_none());
+        self.work.peers.set_room(match (&full, self.shares.refused_site()) {
+            (Some(_), _) => Fitness::Unfit,
+            (None, Some(_)) => Fitness::Crowded,
+            (None, None) => Fitness::Fit,
+        });
         self.work.metrics.spool_full.set(full.is_some() || self.shares.refused_site().is_some());
         let accepted_since = self.producer.accepted_since();
         if accepted_since != self.accepted_since {

@@ -21,6 +21,7 @@ use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::net::link::{Link, LinkPool};
 use tidemark_server::work;
 use tokio::time::{sleep, timeout};
+use tonic::Code;
 
 const FILE: &str = "salts";
 const CALL_EVERY: Duration = Duration::from_secs(1);
@@ -40,6 +41,8 @@ struct StoredState {
     edges: Vec<v1::OtherEdge>,
     #[prost(message, repeated, tag = "4")]
     former_edges: Vec<v1::OtherEdge>,
+    #[prost(string, repeated, tag = "5")]
+    nodes: Vec<String>,
 }
 
 pub(crate) struct CheckIn {
@@ -50,6 +53,8 @@ pub(crate) struct CheckIn {
     stored: StoredState,
     /// Names of the sites, as nodes spell them.
     names: Vec<String>,
+    /// Addresses of the nodes, as the last of them has named them.
+    nodes: Vec<String>,
     renewed: EventTime,
     /// Version of the last full reply; `None` if this edge has news.
     version: Option<u64>,
@@ -70,6 +75,7 @@ impl CheckIn {
             peers,
             clock,
             folder,
+            nodes: stored.nodes.clone(),
             stored,
             names: Vec::new(),
             renewed: EventTime::EPOCH,
@@ -88,18 +94,18 @@ impl CheckIn {
         Ok(check_in)
     }
 
-    /// Runs forever. It stays with a node until a call fails.
-    pub(crate) async fn run(mut self, nodes: Vec<String>) {
+    /// Runs forever. It stays with a node until a call fails. Then `configured` nodes and the others take turns: those may be out of its reach.
+    pub(crate) async fn run(mut self, configured: Vec<String>) {
         let is_new = self.stored.sites.is_empty();
         let known = self.peers.parts.sites.clone();
         self.follow(&known.get());
         self.store().await;
         let mut turn = 0;
+        let mut node = configured[0].clone();
         loop {
-            let node = &nodes[turn % nodes.len()];
             let client = self
                 .links
-                .to(node)
+                .to(&node)
                 .ok()
                 .map(|link| EdgesClient::new(link).max_decoding_message_size(MAX_REPLY_BYTES));
             let added = list_sites(client.clone()).await;
@@ -114,9 +120,17 @@ impl CheckIn {
                 self.peers.note_change();
             }
             let has_all = has_agreed && added.is_some();
-            turn += usize::from(!has_all);
+            if !has_all {
+                turn += 1;
+                let others = Vec::from_iter(self.nodes.iter().filter(|other| !configured.contains(other)));
+                node = match (others.len(), turn % 2) {
+                    (0, _) => configured[turn % configured.len()].clone(),
+                    (_, 0) => configured[turn / 2 % configured.len()].clone(),
+                    (count, _) => others[turn / 2 % count].clone(),
+                };
+            }
             // An edge that has run before needs no node, but tries each.
-            if has_all || !is_new && turn >= nodes.len() {
+            if has_all || !is_new && turn >= configured.len() {
                 self.peers.is_introduced.send_replace(true);
             }
             let is_early =
@@ -153,6 +167,7 @@ impl CheckIn {
             }
             let is_full = self.version.is_none();
             let Some(reply) = self.call(client.clone()).await else { break };
+            self.nodes.clone_from(&reply.nodes);
             if reply.has_twin {
                 tracing::info!("another edge runs with a copy of this spool: taking a new id");
                 _ = draw_secret(&self.peers);
@@ -176,7 +191,7 @@ impl CheckIn {
     }
 
     async fn call(&self, client: Option<EdgesClient<Link>>) -> Option<v1::CheckInReply> {
-        let Peers { parts, roster, unreported_evictions, .. } = &*self.peers;
+        let Peers { parts, roster, unreported_evictions, is_refused, .. } = &*self.peers;
         let evictions = unreported_evictions.load(Relaxed).min(u32::MAX.into());
         let mut request = v1::CheckInRequest {
             secret: roster.read().secret.clone(),
@@ -192,7 +207,9 @@ impl CheckIn {
         let mut node = client?;
         let reply = timeout(TIMEOUT, node.check_in(request)).await.ok()?;
         let reply = reply.inspect_err(|status| {
-            if status.code() == tonic::Code::ResourceExhausted && self.failures.due().is_some() {
+            let lacks_right = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
+            is_refused.fetch_or(lacks_right, Relaxed);
+            if (lacks_right || status.code() == Code::ResourceExhausted) && self.failures.due().is_some() {
                 tracing::warn!(
                     error = status.message(),
                     "a node refuses this edge: it counts its readers apart"
@@ -200,6 +217,7 @@ impl CheckIn {
             }
         });
         let reply = reply.ok()?.into_inner();
+        is_refused.store(false, Relaxed);
         roster.write().node = Some(node);
         unreported_evictions.fetch_sub(evictions, Relaxed);
         Some(reply)
@@ -224,7 +242,13 @@ impl CheckIn {
         let state = {
             let Roster { secret, others, former, .. } = &*self.peers.roster.read();
             let edges = others.values().map(|peer| peer.describe()).collect();
-            StoredState { secret: secret.clone(), sites, edges, former_edges: former.clone() }
+            StoredState {
+                secret: secret.clone(),
+                sites,
+                edges,
+                former_edges: former.clone(),
+                nodes: self.nodes.clone(),
+            }
         };
         if state == self.stored {
             return;

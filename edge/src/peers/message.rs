@@ -31,7 +31,18 @@ pub(crate) struct Standing {
     pub(super) run: u64,
     /// Time since its start.
     pub(super) clock_ms: u64,
-    pub(super) takes_posts: bool,
+    pub(super) fitness: Fitness,
+}
+
+/// Ability of an edge to take posts. A site's owner is one of the fittest edges.
+#[derive(Clone, Copy, Debug, Default, Deserialize, Eq, Ord, PartialEq, PartialOrd, Serialize)]
+pub(crate) enum Fitness {
+    /// Its spool is full, or it lacks the memory of other edges.
+    #[default]
+    Unfit,
+    /// Its spool refuses one site.
+    Crowded,
+    Fit,
 }
 
 #[derive(Deserialize, Serialize)]

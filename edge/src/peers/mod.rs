@@ -9,7 +9,8 @@
 //!
 //! Invariants:
 //! * A post is passed on once. An edge places each post that another one hands it.
-//! * An edge that starts owns nothing until the others have sent it their memory.
+//! * An edge that starts, or that has stood still, owns nothing until the others have sent it their memory.
+//! * An edge whose token the nodes refuse works with no other edge.
 
 pub(crate) mod check_in;
 pub(crate) mod message;
@@ -23,8 +24,8 @@ use crate::metrics::EdgeMetrics;
 use crate::readers::ReaderMemory;
 use bytes::Bytes;
 use futures::future::join_all;
-use message::{Call, Standing};
-use parking_lot::RwLock;
+use message::{Call, Fitness, Standing};
+use parking_lot::{Mutex, RwLock};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ use tidemark_model::data::web::visitor::{Salt, edge_id, key_for_caller};
 use tidemark_proto::v1::{self, edges_client::EdgesClient};
 use tidemark_server::net::link::{Connect, Link};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -45,6 +46,8 @@ const INTRODUCTION: Duration = Duration::from_secs(3);
 const CATCH_UP: Duration = Duration::from_secs(30);
 /// Age from which a call is not acted on. Its sender may have given up on this edge, and placed the posts elsewhere.
 const STALE_AFTER: Duration = Duration::from_secs(2);
+/// Interval at which an edge notes that it runs.
+const PULSE: Duration = Duration::from_millis(500);
 const LAST_CHANGES: Duration = Duration::from_secs(1);
 const MAX_FORMER_EDGES: usize = 16;
 
@@ -66,12 +69,18 @@ pub(crate) struct Peers {
     parts: PeersParts,
     started: Instant,
     roster: RwLock<Roster>,
-    has_room: AtomicBool,
+    room: Mutex<Fitness>,
     has_caught_up: AtomicBool,
+    /// Clock of the last pulse, and of the end of the last pause.
+    pulse_ms: AtomicU64,
+    woke_ms: AtomicU64,
+    /// True while nodes refuse the token.
+    is_refused: AtomicBool,
     /// True after the first attempt to check in.
     is_introduced: watch::Sender<bool>,
     /// Counts the changes that may rank edges differently.
     changes: watch::Sender<u64>,
+    passes: AtomicU64,
     unreported_evictions: AtomicU64,
     closed: CancellationToken,
 }
@@ -106,10 +115,14 @@ impl Peers {
             parts,
             started: Instant::now(),
             roster: RwLock::default(),
-            has_room: AtomicBool::new(false),
+            room: Mutex::default(),
             has_caught_up: AtomicBool::new(false),
+            pulse_ms: AtomicU64::new(0),
+            woke_ms: AtomicU64::new(0),
+            is_refused: AtomicBool::new(false),
             is_introduced: watch::Sender::new(false),
             changes: watch::Sender::new(0),
+            passes: AtomicU64::new(0),
             unreported_evictions: AtomicU64::new(0),
             closed: CancellationToken::new(),
         })
@@ -119,16 +132,26 @@ impl Peers {
         self.roster.read().id
     }
 
+    /// Returns a number for a post that is passed on, with that of this process.
+    pub(crate) fn next_pass(&self) -> (u64, u64) {
+        (self.parts.run, self.passes.fetch_add(1, Relaxed))
+    }
+
+    /// Returns false until the edge has got the memory of the others for the first time. Before that, it cannot replace them.
+    pub(crate) fn has_joined(&self) -> bool {
+        self.has_caught_up.load(Relaxed) || self.woke_ms.load(Relaxed) > 0
+    }
+
     /// Returns the owner of a site; `None` if this edge is. Edges that cannot take posts come last.
     pub(crate) fn owner(&self, site: &str) -> Option<Arc<Peer>> {
         let roster = self.roster.read();
-        if roster.others.is_empty() {
+        if roster.others.is_empty() || self.is_refused() {
             return None;
         }
         let name = site_name(site);
-        let ranked = roster.of_site(&name).map(|(weight, peer)| ((peer.takes_posts(), weight), peer));
+        let ranked = roster.of_site(&name).map(|(weight, peer)| ((peer.fitness(), weight), peer));
         let (rank, first) = ranked.max_by_key(|&(rank, _)| rank)?;
-        (rank > (self.takes_posts(), weight(&name, roster.id))).then(|| Arc::clone(first))
+        (rank > (self.fitness(), weight(&name, roster.id))).then(|| Arc::clone(first))
     }
 
     /// Returns the other edges among the first two of a site.
@@ -153,12 +176,30 @@ impl Peers {
         }
     }
 
-    fn takes_posts(&self) -> bool {
-        self.has_room.load(Relaxed) && self.has_caught_up.load(Relaxed)
+    fn fitness(&self) -> Fitness {
+        if self.has_caught_up.load(Relaxed) && !self.has_paused() {
+            *self.room.lock()
+        } else {
+            Fitness::Unfit
+        }
     }
 
-    pub(crate) fn set_has_room(&self, has_room: bool) {
-        if self.has_room.swap(has_room, Relaxed) != has_room {
+    /// Returns true if the others may have gone on without this edge.
+    fn has_paused(&self) -> bool {
+        let silence = Duration::from_millis(self.clock_ms().saturating_sub(self.pulse_ms.load(Relaxed)));
+        silence >= STALE_AFTER || self.is_refused()
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused.load(Relaxed)
+    }
+
+    fn clock_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
+    pub(crate) fn set_room(&self, room: Fitness) {
+        if std::mem::replace(&mut *self.room.lock(), room) != room {
             self.note_change();
         }
     }
@@ -179,19 +220,40 @@ impl Peers {
             self.until_all(Peer::was_called).await;
         };
         _ = timeout(INTRODUCTION, introduction).await;
-        let peers = Arc::clone(self);
-        let catch_up = async move {
-            _ = timeout(
-                CATCH_UP,
-                peers.until_all(|peer| {
-                    peer.has_sent_memory() || peer.was_called() && peer.standing().is_none()
-                }),
-            )
-            .await;
-            peers.has_caught_up.store(true, Relaxed);
-            peers.note_change();
-        };
-        tokio::spawn(self.closed.clone().run_until_cancelled_owned(catch_up));
+        tokio::spawn(self.closed.clone().run_until_cancelled_owned(Arc::clone(self).keep_up()));
+    }
+
+    /// Waits for the memory of the other edges, at first and after each pause.
+    async fn keep_up(self: Arc<Self>) {
+        let has_nothing_more =
+            |peer: &Peer| peer.has_sent_memory() || peer.was_called() && peer.standing().is_none();
+        loop {
+            let until_pause = async {
+                loop {
+                    self.pulse_ms.store(self.clock_ms(), Relaxed);
+                    sleep(PULSE).await;
+                    if self.has_paused() {
+                        break;
+                    }
+                }
+            };
+            let catch_up = async {
+                _ = timeout(CATCH_UP, self.until_all(has_nothing_more)).await;
+                self.has_caught_up.store(true, Relaxed);
+                self.note_change();
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = until_pause => {}
+                () = catch_up => {}
+            }
+            self.has_caught_up.store(false, Relaxed);
+            self.woke_ms.store(self.clock_ms(), Relaxed);
+            for peer in self.all() {
+                peer.await_memory_again();
+            }
+        }
     }
 
     async fn until_all(&self, is_done: impl Fn(&Peer) -> bool) {
@@ -208,8 +270,7 @@ impl Peers {
     }
 
     pub(crate) fn standing(&self) -> Standing {
-        let clock_ms = self.started.elapsed().as_millis() as u64;
-        Standing { run: self.parts.run, clock_ms, takes_posts: self.takes_posts() }
+        Standing { run: self.parts.run, clock_ms: self.clock_ms(), fitness: self.fitness() }
     }
 
     /// Notes what a call says of its sender. Returns false if it is too old for its posts to count.
@@ -218,7 +279,9 @@ impl Peers {
         let seen = call.last_seen.filter(|seen| seen.run == own.run);
         let peer = self.roster.read().others.get(&caller).cloned();
         let peer = peer.or_else(|| self.take_back(caller));
-        if peer.is_some_and(|peer| peer.note_call(call.caller, call.has_sent_memory && seen.is_some())) {
+        // A call may have waited in the socket since before a pause.
+        let is_current = seen.is_some_and(|seen| seen.clock_ms >= self.woke_ms.load(Relaxed));
+        if peer.is_some_and(|peer| peer.note_call(call.caller, call.has_sent_memory && is_current)) {
             self.note_change();
         }
         seen.is_some_and(|seen| {
@@ -268,7 +331,7 @@ impl Peers {
 
     /// Sends the last changes, and ends all calls.
     pub(crate) async fn close(&self) {
-        self.set_has_room(false);
+        self.set_room(Fitness::Unfit);
         let all = self.all();
         _ = timeout(LAST_CHANGES, join_all(all.iter().map(|peer| peer.until_changes_are_sent()))).await;
         self.closed.cancel();

@@ -3,7 +3,7 @@
 //! One task copies the memory, one call at a time. It calls twice a second at least, and so learns if the edge is there. Another task sends the
 //! changes of each batch at once. A third one gathers posts, and has several calls open, because each waits for a batch of the other edge.
 
-use super::message::{self, Call, Outcome, Reply, Standing};
+use super::message::{self, Call, Fitness, Outcome, Reply, Standing};
 use super::{Peers, STALE_AFTER};
 use crate::readers::Changes;
 use axum::body::Body;
@@ -146,8 +146,8 @@ impl Peer {
         self.connection.state.borrow().standing
     }
 
-    pub(super) fn takes_posts(&self) -> bool {
-        self.standing().is_some_and(|standing| standing.takes_posts)
+    pub(super) fn fitness(&self) -> Fitness {
+        self.standing().map_or(Fitness::Unfit, |standing| standing.fitness)
     }
 
     /// Returns true if the edge answers, or if both ways to it have failed.
@@ -160,10 +160,14 @@ impl Peer {
         self.connection.state.borrow().has_sent_memory
     }
 
+    pub(super) fn await_memory_again(&self) {
+        self.connection.state.send_modify(|state| state.has_sent_memory = false);
+    }
+
     /// Notes a call from this edge. Returns true if it has news.
     pub(super) fn note_call(&self, caller: Standing, has_sent_memory: bool) -> bool {
-        let known = self.standing().map(|known| (known.run, known.takes_posts));
-        if known != Some((caller.run, caller.takes_posts)) {
+        let known = self.standing().map(|known| (known.run, known.fitness));
+        if known != Some((caller.run, caller.fitness)) {
             // Only a reply shows that calls in this direction arrive.
             self.connection.wake.notify_one();
         }
@@ -408,7 +412,7 @@ impl Connection {
 
     fn note_reply(&self, peers: &Peers, way: Way, reply: Result<Standing, String>) {
         let rank = |state: &PeerState| {
-            (state.standing.map(|standing| (standing.run, standing.takes_posts)), state.failures >= WAYS)
+            (state.standing.map(|standing| (standing.run, standing.fitness)), state.failures >= WAYS)
         };
         let edge = &self.contact.address;
         let mut has_news = false;

@@ -77,6 +77,10 @@ impl NewValues {
         }
     }
 
+    pub(crate) const fn has_limit(&self) -> bool {
+        self.limit.is_some()
+    }
+
     /// Replaces the values of a post that exceed the limit. Returns their numbers by dimension.
     pub(crate) fn cap(
         &self,

@@ -232,6 +232,20 @@ impl Retries {
         ))
     }
 
+    /// Gives a begun post without an id the one under which an edge passes it on.
+    ///
+    /// # Errors
+    /// If that edge has passed it on before.
+    pub(crate) fn identify(&self, site: &str, id: PostHash, post: &mut OutcomeSender) -> Result<(), Earlier> {
+        let now = post.outcome.arrival.now;
+        post.id = Some(id);
+        self.with_id.lock().update(site, |posts| {
+            check_earlier(posts, id, PostSender::default(), now)?;
+            posts.insert(id, Arc::clone(&post.outcome), now);
+            Ok(())
+        })
+    }
+
     pub(crate) fn sites(&self) -> Vec<String> {
         self.with_id.lock().iter().map(|(site, _)| site.to_owned()).collect()
     }
@@ -410,5 +424,18 @@ mod tests {
         now = now.plus(RETRY_WINDOW + Duration::from_millis(1));
         assert_eq!(retries.forget_old(now).entries, 0);
         assert_eq!([post(&retries, "quiet", 0..5, now), post(&retries, "busy", 0..90, now)], [0, 75]);
+    }
+
+    #[test]
+    fn a_post_without_an_id_that_is_passed_on_again_counts_once_at_the_next_edge() {
+        let [owner, second] = [(); 2].map(|()| Retries::new(Share { limit: 100, spare: 100 }));
+        let arrival = Arrival { now: EventTime::EPOCH, times: TimeRules::default() };
+        let pass = |retries: &Retries, number: &[u8]| {
+            let (_attempt, mut post) = retries.begin("a.example", PostKey::None, arrival).unwrap();
+            retries.identify("a.example", PostHash::of_key(b"", number), &mut post).map(|()| post)
+        };
+        second.merge("a.example", pass(&owner, b"1").unwrap().as_counted().unwrap(), arrival.now);
+        assert_eq!(pass(&second, b"1").err(), Some(Earlier::Counted(arrival)));
+        assert!(pass(&second, b"2").is_ok());
     }
 }

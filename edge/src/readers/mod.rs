@@ -1,4 +1,4 @@
-//! What an edge remembers of readers: their visits, the ids of their posts, and some notes for the day.
+//! Memory of an edge about readers: their visits, the ids of their posts, and some notes for the day.
 //!
 //! Each post changes this memory. The [`Changes`] go to the [log] with the blocks of their batch, and to the site's [second edge](crate::peers).
 //! A copy of the whole memory has the same form.

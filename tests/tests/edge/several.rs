@@ -7,6 +7,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use tidemark_edge::{EdgeConfig, VisitorMode};
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 
 const NUMBERS: &str =
@@ -77,6 +79,41 @@ async fn an_edge_with_other_settings_keeps_its_posts() {
         ask(&edges[0], "measures=views,visitors&groupBy=url").await,
         json!([["/0", 1, 1], ["/1", 1, 0]])
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn edges_meet_although_the_node_that_one_was_set_up_with_has_left() {
+    let clock = TestClock::at(NOW);
+    let mut cluster = Cluster::start(2, 4, clock.clone(), |_, _| {}).await;
+    let first = TestEdge::start_on(cluster.url(1), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    cluster.stop_node(1).await;
+    let edges = [TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await, first];
+    until("a post is passed on", WAIT_TIMEOUT, || async {
+        let mut metrics = String::new();
+        for edge in &edges {
+            let probe = json!({"site": SITE, "events": [{"kind": "probe", "url": "/"}]});
+            edge.beacon(&probe).send().await.unwrap();
+            metrics += &edge.get("/metrics").send().await.unwrap().text().await.unwrap();
+        }
+        (metrics.matches("edge_posts_of_other_edges_total 0\n").count() == 2).then(|| "none".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_that_is_ready_can_replace_the_only_other_one() {
+    let clock = TestClock::at(NOW);
+    let cluster = Cluster::start(1, 4, clock.clone(), |_, _| {}).await;
+    let old = TestEdge::start_on(cluster.url(0), None, Arc::clone(&clock), |_| {}).await.ready().await;
+    for reader in 0..10 {
+        arrive(&old, reader).await;
+    }
+    let new = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    drop(old);
+    for reader in 0..10 {
+        go_on(&new, reader).await;
+    }
+    assert_eq!(ask(&new, NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]));
 }
 
 fn copy_folder(from: &Path, to: &Path) {

@@ -128,7 +128,8 @@ impl v1::edges_server::Edges for EdgeService {
         };
         // After a failure, the edge reports them again.
         self.node.metrics.evictions_at_edges.add(evictions.into());
-        Ok(Response::new(reply.into_inner()))
+        let nodes = self.node.view.borrow().nodes().map(|node| node.address.clone()).collect();
+        Ok(Response::new(v1::CheckInReply { nodes, ..reply.into_inner() }))
     }
 
     async fn relay(

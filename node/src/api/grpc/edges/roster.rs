@@ -16,6 +16,8 @@ use tonic::Status;
 
 const MAX_EDGES: usize = 1_024;
 const MAX_SITES: usize = 100_000;
+/// Copies of one spool that can start within a second.
+const MAX_FORMER_RUNS: usize = 64;
 const GONE_AFTER: Duration = Duration::from_secs(15);
 
 pub(super) struct Roster {
@@ -28,8 +30,8 @@ pub(super) struct Roster {
 struct KnownEdge {
     secret: bytes::Bytes,
     run: u64,
-    /// The run that this one has replaced. If it checks in again, it was no restart.
-    former_run: Option<u64>,
+    /// The runs that this one has replaced, the latest first. If one of them checks in again, it was no restart.
+    former_runs: Vec<u64>,
     contact: v1::EdgeContact,
     sites: BTreeSet<String>,
     seen: Instant,
@@ -52,7 +54,7 @@ impl Roster {
         let v1::CheckInRequest { secret, run, contact, sites, .. } = request;
         let id = edge_id(&secret);
         let known = self.edges.get_mut(&id);
-        if known.as_ref().is_some_and(|known| known.former_run == Some(run)) {
+        if known.as_ref().is_some_and(|known| known.former_runs.contains(&run)) {
             return Ok(v1::CheckInReply { has_twin: true, ..v1::CheckInReply::default() });
         }
         let Some(contact) = contact else {
@@ -63,8 +65,9 @@ impl Roster {
             return Ok(v1::CheckInReply { version: self.version, ..v1::CheckInReply::default() });
         };
         let mailbox = known.as_ref().map(|known| Arc::clone(&known.mailbox)).unwrap_or_default();
-        let former_run =
-            known.and_then(|known| if known.run == run { known.former_run } else { Some(known.run) });
+        let former_runs = known.iter().flat_map(|known| [&known.run].into_iter().chain(&known.former_runs));
+        let former_runs =
+            former_runs.copied().filter(|&former| former != run).take(MAX_FORMER_RUNS).collect();
         let new_sites = sites.iter().filter(|site| !self.salts.contains_key(&site.site)).count();
         if self.salts.len() + new_sites > MAX_SITES
             || self.edges.len() + usize::from(!self.edges.contains_key(&id)) > MAX_EDGES
@@ -75,7 +78,7 @@ impl Roster {
         }
         let names = sites.iter().map(|site| site.site.clone()).collect();
         let edge =
-            KnownEdge { secret, run, former_run, contact, sites: names, seen: Instant::now(), mailbox };
+            KnownEdge { secret, run, former_runs, contact, sites: names, seen: Instant::now(), mailbox };
         let edges = self.others(id, &edge);
         let is_known = self.edges.get(&id).is_some_and(|known| {
             (known.run, &known.contact, &known.sites) == (edge.run, &edge.contact, &edge.sites)
@@ -83,7 +86,7 @@ impl Roster {
         self.edges.insert(id, edge);
         self.version += u64::from(!is_known);
         let sites = sites.iter().map(|site| self.agree(site, now)).collect();
-        Ok(v1::CheckInReply { version: self.version, sites, edges, has_twin: false })
+        Ok(v1::CheckInReply { version: self.version, sites, edges, ..v1::CheckInReply::default() })
     }
 
     fn agree(&mut self, offered: &v1::SiteSalts, now: EventTime) -> v1::SiteSalts {
@@ -168,8 +171,9 @@ mod tests {
     #[tokio::test]
     async fn a_restart_replaces_an_edge_and_a_copy_of_its_spool_is_noticed() {
         let mut roster = Roster::new(NOW);
-        let has_twin = [1, 2, 2, 1].map(|run| roster.check_in(request(1, run, &[]), NOW).unwrap().has_twin);
-        assert_eq!(has_twin, [false, false, false, true]);
+        let has_twin =
+            [1, 2, 2, 1, 3, 1, 2, 3].map(|run| roster.check_in(request(1, run, &[]), NOW).unwrap().has_twin);
+        assert_eq!(has_twin, [false, false, false, true, false, true, true, false]);
     }
 
     #[tokio::test]
