@@ -10,6 +10,7 @@ use crate::query::field_access::is_personal;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, MORE_PREFIX};
+use tidemark_model::data::web::personal::without_mail_addresses;
 use tidemark_proto::v1;
 
 /// Limit for the names of an event, and of a report.
@@ -85,13 +86,7 @@ fn classify(name: &str, value: &str) -> Option<&'static str> {
 
 fn has_mail_address(value: &str) -> bool {
     let value = value.replace("%40", "@");
-    let words = value.split(|letter: char| !letter.is_alphanumeric() && !"@.-_+".contains(letter));
-    words.filter_map(|word| word.split_once('@')).any(|(mailbox, host)| {
-        let Some((_, ending)) = host.trim_end_matches('.').rsplit_once('.') else { return false };
-        // Like `logo@2x.png`.
-        let is_image = ["png", "jpg", "jpeg", "gif", "svg", "webp", "avif"].contains(&ending);
-        !mailbox.is_empty() && ending.len() >= 2 && ending.chars().all(char::is_alphabetic) && !is_image
-    })
+    without_mail_addresses(value.as_str().into()) != value
 }
 
 fn has_ip_address(value: &str) -> bool {

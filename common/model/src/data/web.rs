@@ -3,6 +3,7 @@
 pub mod canonical;
 pub mod enrich;
 mod host;
+pub mod personal;
 pub mod salts;
 pub mod story;
 pub mod visitor;

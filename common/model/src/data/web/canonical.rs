@@ -3,7 +3,7 @@
 //! A URL of the site itself, with or without `www.`, is reduced to its path (`/a`). A URL of another host stays complete
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
 //! are removed. So is the query, except for the parameters that the configuration names, in their original order. Edges add those
-//! that name the page ([`PageParameters`]).
+//! that name the page ([`PageParameters`]). Mail addresses and secrets are [masked](masked_address).
 //!
 //! The shard of an event follows from its URL, and a batch that is sent again must have the same blocks. So a change of these rules makes a
 //! repeated batch of rows count twice. Stored events keep their names, and queries find them through `stored_names`.
@@ -24,6 +24,7 @@ pub use site::{
 pub(crate) use stored_names::names_of;
 
 use crate::data::web::enrich::{LinkTags, Sources};
+use crate::data::web::personal::masked_address;
 use plain::is_plain_path;
 use site::is_international;
 use spelling::{Part, parameters, without_html};
@@ -158,13 +159,13 @@ pub fn url<'a>(site: &str, raw: &'a str, keep: &KeepParams) -> Result<CanonicalU
         return Err(Reason::UrlTooLong);
     }
     if fits_block(raw) && is_plain_path(raw) {
-        return Ok(CanonicalUrl::plain(Cow::Borrowed(raw)));
+        return Ok(CanonicalUrl::plain(masked_address(raw.into())));
     }
     if let Some(PlainAddress { host, path }) = PlainAddress::split(raw)
         && fits_block(path)
         && is_host_of(host, site)
     {
-        return Ok(CanonicalUrl::plain(Cow::Borrowed(path)));
+        return Ok(CanonicalUrl::plain(masked_address(path.into())));
     }
     parsed_url(site, raw, keep)
 }
@@ -183,7 +184,7 @@ fn parsed_url(site: &str, raw: &str, keep: &KeepParams) -> Result<CanonicalUrl<'
             separator = '&';
         }
     }
-    CanonicalUrl::with_tags(canonical, tags, &keep.sources)
+    CanonicalUrl::with_tags(masked_address(canonical.into()).into_owned(), tags, &keep.sources)
 }
 
 /// Returns true if a block can hold this URL.
@@ -229,12 +230,15 @@ fn without_www(host: &str) -> &str {
     }
 }
 
-/// Returns an address without user information, query and fragment, which may be private; `None` if it has no host or is a `file:` address.
+/// Returns an address without what may be private: user information, query, fragment, and the personal parts of its path. `None` if it has no host or is a `file:` address.
 pub fn public_address(mut address: Url) -> Option<Url> {
     address.set_username("").ok()?;
     address.set_password(None).ok()?;
     address.set_query(None);
     address.set_fragment(None);
+    if let Cow::Owned(path) = masked_address(address.path().replace("%40", "@").as_str().into()) {
+        address.set_path(&path);
+    }
     Some(address)
 }
 

@@ -6,6 +6,7 @@
 use super::spelling::{parameters, without_html};
 use super::{fits_block, session};
 use crate::data::web::enrich::LinkTags;
+use crate::data::web::personal::has_random_run;
 use std::borrow::Cow;
 use url::form_urlencoded;
 
@@ -13,11 +14,6 @@ use url::form_urlencoded;
 const MAX_PARAMETERS: usize = 8;
 /// Longest parameter, with its name and its escapes.
 const MAX_PARAMETER_BYTES: usize = 256;
-/// Shortest run of letters and digits that is taken for a token. The ids of videos have 11.
-const TOKEN_BYTES: usize = 12;
-/// The same for digits alone, which may be a time or a phone number, and for letters alone in both cases.
-const NUMBER_BYTES: usize = 10;
-const WORD_BYTES: usize = 20;
 /// Words of a last path segment that names its page by itself. A link that adds parameters is probably an echo.
 const HEADLINE_WORDS: usize = 3;
 
@@ -147,18 +143,7 @@ fn is_private_name(name: &str) -> bool {
 
 /// Returns false for an empty value, typed words, an address of a person or a page, and a random text.
 fn is_public_value(value: &str) -> bool {
-    !value.is_empty()
-        && !value.contains(['@', ' ', '+'])
-        && !value.contains("://")
-        && !value.split(|letter: char| !letter.is_ascii_alphanumeric()).any(is_random)
-}
-
-fn is_random(run: &str) -> bool {
-    let digits = run.bytes().filter(u8::is_ascii_digit).count();
-    let capitals = run.bytes().filter(u8::is_ascii_uppercase).count();
-    digits >= NUMBER_BYTES
-        || (digits > 0 && run.len() >= TOKEN_BYTES)
-        || (capitals > 1 && run.len() >= WORD_BYTES)
+    !value.is_empty() && !value.contains(['@', ' ', '+']) && !value.contains("://") && !has_random_run(value)
 }
 
 fn is_among(words: &str, word: &str) -> bool {

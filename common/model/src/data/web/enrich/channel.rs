@@ -8,6 +8,7 @@ use super::link::LinkTags;
 use super::referrer::{Referrer, host_of};
 use super::source::{self, Sources};
 use crate::data::web::canonical::{PlainAddress, is_host_of, public_address};
+use crate::data::web::personal::masked_address;
 use rules::Signals;
 use std::borrow::Cow;
 
@@ -160,7 +161,7 @@ fn source_host<'a>(address: &[u8], host: &'a str) -> &'a str {
 fn page_of(referrer: &[u8]) -> Option<Vec<u8>> {
     let address = std::str::from_utf8(referrer).ok()?;
     if PlainAddress::split(address).is_some_and(|plain| !plain.path.is_empty()) {
-        return Some(referrer.to_vec());
+        return Some(masked_address(address.into()).into_owned().into_bytes());
     }
     let page = public_address(url::Url::parse(address).ok()?)?;
     Some(String::from(page).into_bytes())

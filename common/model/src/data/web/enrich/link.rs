@@ -3,6 +3,7 @@
 //! These parameters are never part of a page's URL.
 
 use crate::data::web::canonical::spelling::{parameters, without_html};
+use crate::data::web::personal::without_mail_addresses;
 use std::borrow::Cow;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -149,7 +150,9 @@ impl LinkTags {
         let Some(&(_, meaning)) = PARAMETERS.iter().find(|(parameter, _)| *parameter == name) else {
             return PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         };
-        let text = || Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+        let text = || {
+            Some(without_mail_addresses(value.trim().into()).into_owned()).filter(|value| !value.is_empty())
+        };
         match meaning {
             Meaning::Source => self.source = text().filter(|source| source != "(direct)"),
             Meaning::Medium => {
