@@ -37,6 +37,8 @@ const MIN_AGE: Duration = Duration::from_secs(60);
 const CURVE_STEPS: u32 = 144;
 /// Time within which a first view confirms a stated midnight.
 const PROMPT_VIEW: Duration = Duration::from_secs(15 * 60);
+/// Most views before the stated time that are taken for previews of its editors.
+const PREVIEWS: f64 = 10.0;
 /// Most time by which clocks differ from UTC.
 const MAX_OFFSET: Duration = Duration::from_secs(14 * 3_600);
 /// Time before the stated publication in which the first view is sought. It exceeds [`MAX_AGE`], so that an old page with a new date is noticed.
@@ -236,18 +238,36 @@ impl<'a> Ages<'a> {
         queries
     }
 
-    /// Lets stories begin with their first view, if they state a later time or only a day. `answers` are those to these queries.
+    /// Lets stories begin with their first view, if they state only a day, or had readers before their stated time. `answers` are those to these queries.
     pub fn place(&self, stories: &mut [Story], answers: &[v1::Answer]) {
         let mut unplaced: BTreeMap<String, &mut Story> =
             stories.iter_mut().map(|story| (story.url.clone(), story)).collect();
-        for row in answers.iter().flat_map(|answer| &answer.rows).filter(|row| number(row, 2) > Some(0.0)) {
-            if let Some(story) = unplaced.get_mut(text(row, 1))
-                && let Some(start) = time(row).filter(|start| self.first_view_range(story).contains(start))
+        let rows = answers.iter().flat_map(|answer| &answer.rows);
+        let steps = rows
+            .filter_map(|row| Some((text(row, 1), time(row)?, number(row, 2).filter(|&views| views > 0.0)?)));
+        // A page that had readers long before its stated time is an old one with a new date, and has no previews.
+        let mut long_before: HashMap<&str, f64> = HashMap::new();
+        for (url, start, views) in steps.clone() {
+            if unplaced.get(url).is_some_and(|story| {
+                self.first_view_range(story).start <= start && start.plus(HOUR) < story.stated.start
+            }) {
+                *long_before.entry(url).or_default() += views;
+            }
+        }
+        let mut previews_left: HashMap<&str, f64> = HashMap::new();
+        for (url, start, views) in steps {
+            if let Some(story) = unplaced.get_mut(url)
+                && self.first_view_range(story).contains(&start)
             {
+                let left = previews_left.entry(url).or_insert(PREVIEWS);
+                *left -= views;
+                if start < story.stated.start && *left >= 0.0 && long_before.get(url) <= Some(&PREVIEWS) {
+                    continue;
+                }
                 if !(story.stated.start..story.stated.start.plus(PROMPT_VIEW)).contains(&start) {
                     story.published = start;
                 }
-                unplaced.remove(text(row, 1));
+                unplaced.remove(url);
             }
         }
     }

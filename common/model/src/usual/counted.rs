@@ -20,8 +20,10 @@ use tidemark_proto::v1;
 
 /// Share of a typical day's views below which a day was hardly counted.
 const MIN_SHARE: f64 = 0.1;
-/// Growth of a whole site that only the start of counting explains.
+/// Growth of a whole site that ends a trial.
 const MAX_GROWTH: f64 = 100.0;
+/// Most views on a day of a trial. A site with more has readers, and a link can bring it any number of others.
+const TRIAL_VIEWS: f64 = 20.0;
 /// Share of an earlier range that may lie before the start of counting.
 const MAX_UNCOUNTED: f64 = 0.2;
 
@@ -77,9 +79,9 @@ impl CountedDays {
         Self { runs, typical_views }
     }
 
-    /// Returns true if the events of a whole site have grown too much to be compared. A quiet hour may have any peak.
+    /// Returns true if the events of a whole site show that its earlier days were only a trial. A quiet hour may have any peak.
     pub(super) fn is_launch(&self, events: f64, earlier: f64) -> bool {
-        events > MAX_GROWTH * earlier.max(self.typical_views)
+        self.typical_views <= TRIAL_VIEWS && events > MAX_GROWTH * earlier.max(self.typical_views)
     }
 
     pub(super) fn covers(&self, range: &Range<EventTime>) -> bool {

@@ -230,9 +230,11 @@ async fn a_trial_and_an_outage_are_no_basis() {
         assert!(answer["rows"][0][1].as_u64() > Some(0), "the number stays: {answer}");
     }
 
-    for (views, expected) in [(100, "better null"), (101, "null hardly_counted")] {
+    for (usual, views, expected) in
+        [(1, 100, "better null"), (1, 101, "null hardly_counted"), (21, 2_500, "better null")]
+    {
         let mut launch = Past::default();
-        launch.daily(1..=22, "09:00", 1);
+        launch.daily(1..=22, "09:00", usual);
         launch.daily([0], "09:00", views);
         assert_eq!(launch.serve().await.rows(json!({}), "verdict. reason.").await, [expected]);
     }

@@ -159,6 +159,20 @@ async fn a_list_of_stories_counts_exactly_until_the_end_of_its_range() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn previews_do_not_change_the_age_of_a_story() {
+    let mut ages = Vec::new();
+    for minutes_before in [&[][..], &[30], &[20 * 60], &[60 * 60, 20 * 60, 30]] {
+        let mut past = Past::default();
+        for &minutes in minutes_before {
+            past.views(at(0, "09:00").minus(minutes * MINUTE), 2, "/a", &[]);
+        }
+        past.story("/a", at(0, "09:00"), "", 20);
+        ages.extend(past.serve().await.rows(one_story("/a", "all"), "story.age_s").await);
+    }
+    assert_eq!(ages, ["10950"; 4]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_old_page_with_a_new_date_is_no_young_story() {
     let mut past = Past::default();
     past.daily(1..=9, "10:00", 5);
