@@ -191,11 +191,16 @@ impl Corrections {
     }
 }
 
+/// Most addresses that a filter lists in place of its pages. Moved pages on moved hosts can have millions.
+const MAX_LISTED_ADDRESSES: usize = 50_000;
+
 /// Condition on a page that may have several addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MovedPredicate {
     corrections: Corrections,
     pub(super) on_address: Predicate,
+    /// True if the predicate lists current addresses, so that the earlier ones need no test.
+    lists_current: bool,
 }
 
 impl MovedPredicate {
@@ -204,7 +209,9 @@ impl MovedPredicate {
         let passes = |address: &str| self.on_address.passes_on(site, address);
         match (self.corrections.moves(site).filter(|moves| moves.joins(url)), &self.on_address) {
             (None, _) => passes(url),
-            (Some(moves), Predicate::Part(_)) => passes(&moves.current(url)),
+            (Some(moves), on_address) if self.lists_current || matches!(on_address, Predicate::Part(_)) => {
+                passes(&moves.current(url))
+            }
             (Some(moves), negated) if negated.is_negated() => {
                 moves.addresses(url).iter().all(|url| passes(url))
             }
@@ -273,15 +280,21 @@ impl Query {
         for filter in
             self.filters.iter_mut().filter(|filter| corrections.has_moves() && has_own_pages(&filter.field))
         {
+            let mut lists_current = false;
             if let (Predicate::In(urls) | Predicate::NotIn(urls), Some(moves)) =
                 (&mut filter.predicate, moves)
             {
-                *urls = urls.iter().flat_map(|url| moves.addresses(url)).collect();
-            } else {
-                let moved =
-                    MovedPredicate { corrections: corrections.clone(), on_address: filter.predicate.clone() };
-                filter.predicate = Predicate::Moved(Box::new(moved));
+                *urls = urls.iter().map(|url| moves.current(url).into_owned()).collect();
+                // A list of stored URLs lets a scan skip the other pages.
+                if urls.iter().map(|url| moves.count_addresses(url)).sum::<usize>() <= MAX_LISTED_ADDRESSES {
+                    *urls = urls.iter().flat_map(|url| moves.addresses(url)).collect();
+                    continue;
+                }
+                lists_current = true;
             }
+            let on_address = filter.predicate.clone();
+            let moved = MovedPredicate { corrections: corrections.clone(), on_address, lists_current };
+            filter.predicate = Predicate::Moved(Box::new(moved));
         }
         for (site, moves) in corrections.all_moves() {
             let hashes = moves.current_hashes(site).iter();

@@ -109,6 +109,12 @@ impl Moves {
         addresses
     }
 
+    /// Returns the number of the [addresses](Self::addresses) of a page, by its current one.
+    pub(crate) fn count_addresses(&self, current: &str) -> usize {
+        let pages = self.pages.earlier(current).iter().map(String::as_str).chain([current]);
+        pages.map(|page| 1 + split_host(page).map_or(0, |(host, _)| self.hosts.earlier(host).len())).sum()
+    }
+
     /// Returns true if a test can hold for one address of a page, and not for another.
     pub(crate) fn may_divide_a_page(&self, passes: impl Fn(&str) -> bool) -> bool {
         self.has_hosts() || self.pages.current.iter().any(|(from, to)| passes(from) != passes(to))
@@ -161,7 +167,7 @@ mod tests {
         let moves = moves(&[("https://old.example/a", "/b"), ("https://old.example", "")]);
         assert_eq!(moves.current("https://old.example/x?from=https://y/"), "/x?from=https://y/");
         assert_eq!(moves.addresses("/a"), ["/a", "https://old.example/a", "/b", "https://old.example/b"]);
-        assert_eq!(moves.most_addresses(), 4);
+        assert_eq!((moves.most_addresses(), moves.count_addresses("/b")), (4, 4));
         for other in ["", "(other)", "https://old.example.org/a"] {
             assert_eq!(moves.addresses(other), [other]);
         }
