@@ -53,7 +53,16 @@ impl SequenceFile {
             fs::rename(&new, &path)?;
             File::open(dir)?.sync_all()
         };
-        write().map_err(|source| SpoolError::Io { act: "write", path: path.clone(), source })
+        // A full disk has no room for a second file. But these few bytes lie in one sector, which is written as a whole.
+        let overwrite = || {
+            let mut file = File::options().write(true).open(&path)?;
+            file.write_all(&self.encode())?;
+            file.sync_all()
+        };
+        let written = write().or_else(|error| {
+            if error.kind() == io::ErrorKind::StorageFull && path.exists() { overwrite() } else { Err(error) }
+        });
+        written.map_err(|source| SpoolError::Io { act: "write", path: path.clone(), source })
     }
 
     fn encode(&self) -> Vec<u8> {
