@@ -24,7 +24,7 @@ impl Node {
     /// Posts to the coordinator, and returns the JSON of its response.
     fn post(&self, path: &str, body: &str) -> Value {
         let mut stream = TcpStream::connect(&self.coordinator).unwrap();
-        let head = format!("POST {path} HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n", body.len());
+        let head = format!("POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n", body.len());
         write!(stream, "{head}connection: close\r\n\r\n{body}").unwrap();
         let mut reply = String::new();
         stream.read_to_string(&mut reply).unwrap();

@@ -83,7 +83,7 @@ pub struct SpoolConfig {
     /// Largest size of the blocks in the spool. A full spool keeps the oldest blocks, and callers get an error that the producer
     /// is full.
     ///
-    /// Nodes refuse blocks that were sealed longer ago than their `accept_late` (48 h by default), and those with a site that the token or
+    /// Nodes refuse blocks that were sealed longer ago than they keep days (two years by default), and those with a site that the token or
     /// the region does not allow. Such blocks are reported as undelivered. They stay in the folder, and the next producer sends them again.
     pub limit_bytes: u64,
     /// Condition under which a block counts as written.

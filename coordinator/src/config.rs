@@ -51,7 +51,7 @@ tidemark_server::settings! {
         /// Memory budget for queries, live answers, unsent replies and posts; beyond it they are refused
         ///
         /// Posts get a quarter of it. No site, token or link can take all of it. A larger budget allows larger answers, and more of them at
-        /// a time.
+        /// a time. The default is at most half of the memory of the machine or container.
         pub memory_budget_bytes: u64 = 2 << 30 => Flag::size().key("memory_budget").under("Limits"),
 
         /// Queries at a time; further ones are refused until one ends
@@ -97,8 +97,8 @@ tidemark_server::settings! {
         pub calendars: SiteCalendars,
         /// Interval at which receipts are compared with those of other regions.
         pub compare_regions_every: Duration = Duration::from_secs(60),
-        /// Node in whose process the coordinator runs. It shares its duties with other nodes.
-        pub node: Option<NodeId>,
+        /// Member that stands for this coordinator when members share duties: itself, or the node in whose process it runs.
+        pub member: Option<NodeId>,
         /// Parts of other crates that run within the coordinator.
         pub extensions: Vec<Arc<dyn Extension>>,
     }

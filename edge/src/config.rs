@@ -28,7 +28,7 @@ tidemark_server::settings! {
 
         /// Disk space for undelivered events; when it is full, new events are refused
         ///
-        /// More space outlasts a longer outage of the cluster. Nodes reject events that are older than their --accept-late (48h).
+        /// More space outlasts a longer outage of the cluster.
         pub spool_limit_bytes: u64 = 1 << 30 => Flag::size().parser(values::size_of_batches).key("spool_limit").under("Edge"),
 
         /// Accept events when they are on disk (always), or up to 100 ms before (interval)
@@ -80,7 +80,7 @@ tidemark_server::settings! {
         /// Memory for visits and the ids of posts; it is taken only as traffic needs it
         ///
         /// The default holds 500 new visits and 7,000 posts a second. Beyond the budget, the largest site loses its oldest visits and ids,
-        /// and the edge warns. On a small machine, give half of the memory that the edge may take.
+        /// and the edge warns. The default is at most half of the memory of the machine or container.
         pub memory_budget_bytes: usize = 3 << 30 => Flag::size().parser(budget_size).into_usize().key("memory_budget").under("Limits"),
 
         /// Largest post, up to 4MiB

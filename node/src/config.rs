@@ -11,7 +11,7 @@ use tidemark_history::export::Destination;
 use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::JobSettings;
 use tidemark_history::jobs::publish::Publisher;
-use tidemark_history::retention::Retention;
+use tidemark_history::retention::GivenRetention;
 use tidemark_history::store::{StoreIdentity, StoreLocation};
 use tidemark_journal::SyncPolicy;
 use tidemark_model::cluster::member::NodeId;
@@ -106,7 +106,7 @@ tidemark_server::settings! {
         ///
         /// From 4/5 of the budget on, the oldest buckets leave memory, and history answers for them. From 15/16 on, no events are accepted;
         /// queries continue. A larger budget answers more queries from memory. Queries get another quarter of the budget, so the machine
-        /// needs that much more.
+        /// needs that much more. The default is at most half of the memory of the machine or container.
         pub memory_budget_bytes: u64 = 4 << 30 => Flag::size().key("memory_budget").under("Limits"),
 
         /// Time limit for handing over uncommitted events when the node stops
@@ -158,8 +158,8 @@ tidemark_server::settings! {
         pub data: PathBuf = PathBuf::from("tidemark-data"),
         /// Location of history; without it, the folder `history` in `data`.
         pub store: Option<StoreLocation>,
-        /// Retention of history.
-        pub retention: Retention,
+        /// Retention of history. The node takes absent periods from its store.
+        pub retention: GivenRetention,
         /// Most events that a merge has in memory, if the budget has room for them. Tests lower it, so that small days have many parts.
         pub merged_events: u64 = JobSettings::MAX_MERGED_EVENTS,
         /// Writer of files that derive from history, such as tables for other engines. The same on all nodes.

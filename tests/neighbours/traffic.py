@@ -33,7 +33,11 @@ def send(node: Server, events: list[Event]) -> None:
 
 
 def views_by_page(node: Server) -> dict[str, int] | None:
-    """Returns None if the answer is partial."""
+    """Returns None if the answer is partial, and may become complete."""
     query = {"site": SITE, "from": "-10d", "groupBy": ["url"], "measures": ["views"]}
     answer = request(node.http, "POST /v1/query", query)["body"]
-    return dict(answer["rows"]) if "rows" in answer and answer["facts"]["complete"] else None
+    if "rows" not in answer:
+        return None
+    # A restore leaves a gap for good.
+    is_restored = {"was restored" in gap["reason"] for gap in answer["facts"]["missing"]} == {True}
+    return dict(answer["rows"]) if answer["facts"]["complete"] or is_restored else None

@@ -54,12 +54,13 @@ impl Http {
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
-    /// Waits until an answer about all sites is complete. It is partial while a node has not loaded the catalog of commits yet.
+    /// Waits until an answer about all sites is complete, but for what a restore has lost. It is partial while a node has not loaded the catalog of commits yet.
     pub async fn until_complete(&self) {
         let deadline = Instant::now() + crate::WAIT_TIMEOUT;
         loop {
             let facts = self.query(serde_json::json!({ "site": "*" })).await["facts"].clone();
-            if facts["complete"] == true {
+            let is_restored = matches!(facts["missing"].as_array().map(Vec::as_slice), Some([gap]) if gap.to_string().contains("was restored"));
+            if facts["complete"] == true || is_restored {
                 return;
             }
             assert!(Instant::now() < deadline, "answers lack something: {facts}");

@@ -84,11 +84,14 @@ def is_converted(node_port: int) -> bool:
     return bool(re.search(r"^tidemark_unconverted_days\b.* 0$", fetch(node_port, "/metrics") or "", re.MULTILINE))
 
 
-def count(port: int, site: str) -> Counts | None:
-    """Returns the views and orders of a site, or None without a complete answer."""
+def count(port: int, site: str, gap: str | None = None) -> Counts | None:
+    """Returns the views and orders of a site, or None unless the answer is complete, but for a gap with this text."""
     query = {"site": site, "from": f"{days_ago(DAYS + 1):%F}", "granularity": "1d", "groupBy": ["url"], "limit": 10_000}
     reply = fetch(port, "/v1/query", json.dumps(query | {"measures": ["count(purchase)" if site == SHOP else "views"]}))
-    if reply is None or not (answer := json.loads(reply))["facts"]["complete"]:
+    if reply is None:
+        return None
+    facts = (answer := json.loads(reply))["facts"]
+    if not (facts["complete"] if gap is None else {gap in json.dumps(missing) for missing in facts.get("missing", [])} == {True}):
         return None
     return Counts({(day[:10], url): events for day, url, events in answer["rows"] if events})
 
@@ -263,7 +266,7 @@ def check_restore(new: Path, folder: Path, archived: Counts) -> None:
     run(new, "restore", "--from", folder / "backups", "--store", store)
     with SingleNode(new, store.parent, *NODE_FLAGS) as node:
         node.until("the backup is converted", lambda: "converted the store" in node.log)
-        assert_same(node.until("the answer is complete", lambda: count(node.port, ARCHIVE)), archived, ARCHIVE)
+        assert_same(node.until("only the restore is a gap", lambda: count(node.port, ARCHIVE, "was restored")), archived, ARCHIVE)
         stop(node)
     verify(new, store)
     print("the backup from before the upgrade is restored and converted", flush=True)

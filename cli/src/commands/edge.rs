@@ -2,6 +2,7 @@
 
 use crate::commands::serve::{ProcessContext, SecurityContext};
 use crate::process::listen::listen;
+use crate::process::memory::fit_budget;
 use crate::process::random;
 use crate::settings::edge::EdgeSettings;
 use std::path::PathBuf;
@@ -15,6 +16,9 @@ use tokio_util::sync::CancellationToken;
 pub(crate) async fn run(settings: &EdgeSettings, shutdown: CancellationToken) -> anyhow::Result<()> {
     let mut config = settings.config()?;
     config.keep_params = config.keep_params.with_sources(settings.source_table.load()?);
+    let budget =
+        fit_budget(config.memory_budget_bytes as u64, EdgeConfig::default().memory_budget_bytes as u64);
+    config.memory_budget_bytes = usize::try_from(budget)?;
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--listen", settings.listen)?;
     let dial = settings.connection.dial(settings.to.iter().chain(settings.also_to.iter().flatten()))?;

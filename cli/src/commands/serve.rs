@@ -3,6 +3,7 @@
 use super::one_server::BuiltInEdge;
 use crate::failure::UsageError;
 use crate::process::listen::{cannot_listen, listen, listen_gossip};
+use crate::process::memory::fit_budget;
 use crate::process::random;
 use crate::process::shutdown::served;
 use crate::settings::TraceSettings;
@@ -121,7 +122,7 @@ impl ProcessContext {
         let client = tls.as_ref().map(MemberTls::client);
         let Some(file) = &settings.tokens else {
             let connect = Arc::new(Dialer { tls: client, credential: None });
-            return Ok(SecurityContext { access: Access::OPEN, tls, connect });
+            return Ok(SecurityContext { access: Access::LOCAL, tls, connect });
         };
         if tls.is_none() && !is_alone {
             return Err(UsageError::new(
@@ -251,6 +252,7 @@ pub(crate) async fn run_node(
     edge: Option<BuiltInEdge>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
+    let settings = &settings.clone().fitted();
     let mut coordinator_config = settings.coordinator_config()?;
     settings.access.check("--listen", settings.listen)?;
     // `serve` always has tokens, and leaves TLS to a proxy, which may be in another container.
@@ -313,7 +315,7 @@ pub(crate) async fn run_node(
             if sign_in.key.is_none() && !secured.access.is_open() {
                 sign_in.key = Some(stored_key(&data)?);
             }
-            let config = CoordinatorConfig { node: Some(node.id().clone()), ..config };
+            let config = CoordinatorConfig { member: Some(node.id().clone()), ..config };
             let port = if settings.single {
                 Port::Address(config.http)
             } else {
@@ -361,6 +363,8 @@ pub(crate) async fn run_coordinator(
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let mut config = settings.config()?;
+    config.memory_budget_bytes =
+        fit_budget(config.memory_budget_bytes, CoordinatorConfig::default().memory_budget_bytes);
     warn_of_missing_defaults(&config.schema, &settings.cluster.lists());
     [config.max_connections] = open_files::fit([config.max_connections]);
     settings.access.check("--http", config.http)?;
@@ -375,6 +379,7 @@ pub(crate) async fn run_coordinator(
     let id = settings.id.clone().map_or_else(random_id, Ok)?;
     let (process, otlp) = ProcessContext::new().traced(&settings.trace, "tidemark-coordinator", &id)?;
     let secured = process.secured(&settings.access, false)?;
+    let config = CoordinatorConfig { member: Some(id.clone()), ..config };
     let membership = MembershipConfig {
         id,
         role: Role::Coordinator,

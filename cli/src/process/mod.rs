@@ -3,6 +3,7 @@
 pub(crate) mod allocator;
 pub(crate) mod listen;
 pub(crate) mod log;
+pub(crate) mod memory;
 pub(crate) mod random;
 pub(crate) mod runtime;
 pub(crate) mod shutdown;

@@ -114,12 +114,6 @@ pub(super) fn of_table(name: &str, fields: Table) -> Result<NamedAlert, String> 
 }
 
 impl AlertSettings {
-    /// Returns the jobs that only one node does.
-    pub(crate) fn duties(&self) -> Vec<String> {
-        let mails = self.mail_server.as_ref().map(|_| MailServer::DUTY.to_owned());
-        self.alerts.iter().map(|alert| alert.name.clone()).chain(mails).collect()
-    }
-
     pub(crate) fn extension(&self) -> Result<Alerts, UsageError> {
         let dashboard = &self.address.public_url;
         let mail_server = match (self.mail_server.clone(), self.mail_from.clone()) {

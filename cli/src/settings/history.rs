@@ -3,7 +3,7 @@
 use super::values;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tidemark_history::retention::Retention;
+use tidemark_history::retention::GivenRetention;
 use tidemark_history::store::StoreLocation;
 use tidemark_node::NodeConfig;
 use tidemark_server::settings::Flag;
@@ -43,18 +43,19 @@ tidemark_server::settings! {
     /// Retention of history.
     #[derive(Clone, Debug)]
     pub(crate) struct RetentionSettings {
-        /// Retention of five-minute rows, which only frozen days have
+        /// Retention of five-minute rows, which only frozen days have [default: 9d, or the longer period of the store]
         ///
         /// Such days have only daily rows afterwards. All other days have steps of five minutes for --keep-days.
-        pub(crate) keep_five_minutes: Duration = Retention::default().five_minutes => Flag::duration().under("Storage"),
+        pub(crate) keep_five_minutes: Option<Duration> => Flag::duration().optional().example("9d").under("Storage"),
 
-        /// Retention of raw events with their ids and properties, which searches and rebuilds need
+        /// Retention of raw events with their ids and properties, which searches and rebuilds need [default: 30d, or the longer period of
+        /// the store]
         ///
         /// Nodes remember the ids of orders for as long.
-        pub(crate) keep_raw: Duration = Retention::default().raw => Flag::duration().under("Storage"),
+        pub(crate) keep_raw: Option<Duration> => Flag::duration().optional().example("30d").under("Storage"),
 
-        /// Retention of everything that queries read about a day
-        pub(crate) keep_days: Duration = Retention::default().days => Flag::duration().under("Storage"),
+        /// Retention of everything that queries read about a day [default: 730d, or the longer period of the store]
+        pub(crate) keep_days: Option<Duration> => Flag::duration().optional().example("730d").under("Storage"),
 
         /// Has no effect: the way back from an upgrade is a backup
         pub(crate) keep_rollback: Option<Duration> => Flag::duration().optional().with(|arg| arg.hide(true)).under("Storage"),
@@ -62,7 +63,7 @@ tidemark_server::settings! {
 }
 
 impl RetentionSettings {
-    pub(crate) fn retention(&self) -> Retention {
-        Retention { five_minutes: self.keep_five_minutes, raw: self.keep_raw, days: self.keep_days }
+    pub(crate) const fn retention(&self) -> GivenRetention {
+        GivenRetention { five_minutes: self.keep_five_minutes, raw: self.keep_raw, days: self.keep_days }
     }
 }

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::commands::serve::coordinator_extensions;
 use crate::failure::UsageError;
+use crate::process::memory::fit_budget;
 use clap::builder::BoolValueParser;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
@@ -18,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::query::field_access::FieldAccess;
 use tidemark_coordinator::query::quotas::SiteQuotas as QueryQuotas;
-use tidemark_coordinator::{CoordinatorConfig, ProxyPath};
+use tidemark_coordinator::{CoordinatorConfig, Extension as _, ProxyPath};
 use tidemark_destinations::DestinationConfig;
 use tidemark_destinations::config::DestinationSettings;
 use tidemark_model::cluster::member::{NodeId, Zone};
@@ -167,7 +168,7 @@ impl NodeSettings {
             retention: self.retention.retention(),
             publisher: (!tables.0.is_empty()).then(|| Arc::new(tables) as _),
             destinations: destinations.into_iter().map(|destination| Arc::new(destination) as _).collect(),
-            duties: self.alerts.duties(),
+            duties: self.alerts.extension()?.duties(),
             query_timeout: self.query_timeout.unwrap_or(self.node.query_timeout),
             max_connections: self.max_connections.unwrap_or(self.node.max_connections),
             site_quotas: IngestQuotas { times, ..self.node.site_quotas.clone() },
@@ -175,11 +176,18 @@ impl NodeSettings {
         })
     }
 
+    /// Fits a default memory budget to the machine.
+    pub(crate) fn fitted(mut self) -> Self {
+        let budget = &mut self.node.memory_budget_bytes;
+        *budget = fit_budget(*budget, NodeConfig::default().memory_budget_bytes);
+        self
+    }
+
     /// Returns the age of events that a single node accepts: the whole period that it keeps, so that old logs can be imported. An
     /// `accept_late` other than the default is a limit for all events.
     fn accept_old(&self) -> Duration {
         let has_default = self.accept_late == DEFAULT_ACCEPT_LATE;
-        if self.single && has_default { self.retention.keep_days } else { Duration::ZERO }
+        if self.single && has_default { self.retention.retention().or_default().days } else { Duration::ZERO }
     }
 
     /// Returns the node's name. `address` is that of the open listener.
@@ -204,7 +212,8 @@ impl NodeSettings {
             // The nodes of a cluster may share the file of one that is single.
             tracing::warn!(%http, "http has no effect without single");
         }
-        if !self.single && self.alerts.duties().is_empty() {
+        let alerts = self.alerts.extension()?;
+        if !self.single && alerts.duties().is_empty() {
             return Ok(None);
         }
         let defaults = CoordinatorConfig::default();
@@ -223,7 +232,7 @@ impl NodeSettings {
             site_quotas: QueryQuotas { times, ..self.query_quotas.clone() },
             field_access: self.field_access.clone(),
             calendars: self.cluster.calendars(),
-            extensions: coordinator_extensions(self.alerts.extension()?),
+            extensions: coordinator_extensions(alerts),
             ..defaults
         }))
     }

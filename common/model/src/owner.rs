@@ -80,15 +80,20 @@ pub fn includes(sites: &[String], site: &str) -> bool {
     sites.iter().any(|listed| listed == site || listed == ALL_SITES)
 }
 
+/// Returns the name of the alert that sends the mail of a record.
+pub fn alert_name(mail: &v1::OwnerRecord) -> String {
+    format!("mail-{}", mail.id)
+}
+
 /// Returns the site of a record other than a person.
 pub fn only_site(record: &v1::OwnerRecord) -> &str {
     record.sites.first().map_or("", String::as_str)
 }
 
-/// Returns the invited people.
+/// Returns the invited people who are not suspended.
 pub fn people(version: &v1::OwnerSettings) -> impl Iterator<Item = (&v1::OwnerRecord, &v1::Person)> {
     version.records.iter().filter_map(|record| match &record.content {
-        Some(Content::Person(person)) => Some((record, person)),
+        Some(Content::Person(person)) if !record.is_suspended => Some((record, person)),
         _ => None,
     })
 }
@@ -188,7 +193,8 @@ impl Settings {
     pub fn in_effect(&self) -> impl Iterator<Item = (&v1::OwnerRecord, &Content)> {
         let all = self.version.records.iter().filter_map(|record| Some((record, record.content.as_ref()?)));
         all.filter(|(record, content)| {
-            matches!(content, Content::Person(_)) || !self.is_removed(only_site(record))
+            !record.is_suspended
+                && (matches!(content, Content::Person(_)) || !self.is_removed(only_site(record)))
         })
     }
 

@@ -3,7 +3,7 @@
 use crate::admission::{MemoryError, Reader};
 use crate::api::http::AppState;
 use crate::cluster::fanout::Deadline;
-use crate::cluster::notes::exchange_goals;
+use crate::cluster::notes::{exchange_deliveries, exchange_goals};
 use crate::query::{AnswerError, RefreshCache};
 use axum::Router;
 use bytes::Bytes;
@@ -43,6 +43,11 @@ pub trait Extension: fmt::Debug + Send + Sync {
 
     /// Returns what its own settings have decided, so that owners see it beside theirs.
     fn fixed_settings(&self) -> Vec<FixedSetting> {
+        Vec::new()
+    }
+
+    /// Returns the names of its jobs that only one member of the cluster does. See [`CoordinatorApi::is_on_duty`].
+    fn duties(&self) -> Vec<String> {
         Vec::new()
     }
 
@@ -222,10 +227,22 @@ impl CoordinatorApi {
         Box::pin(super::http::post_as_member(&self.0, body))
     }
 
-    /// Returns false if another node does this job now. A coordinator in a process of its own is always on duty.
+    /// Stores what an alert has sent, if that is given, and returns what is stored.
+    ///
+    /// # Errors
+    /// If no node, or the store, answers.
+    pub fn deliveries<'a>(
+        &'a self,
+        alert: &'a str,
+        replace: Option<v1::Deliveries>,
+    ) -> BoxFuture<'a, Result<v1::Deliveries, ApiError>> {
+        Box::pin(exchange_deliveries(&self.0.peers, alert, replace))
+    }
+
+    /// Returns false if another member does this job now.
     pub async fn is_on_duty(&self, duty: &str) -> bool {
-        match &self.0.node {
-            Some(node) => crate::cluster::duty::is_on_duty(&self.0.peers, node, duty).await,
+        match &self.0.member {
+            Some(member) => crate::cluster::duty::is_on_duty(&self.0.peers, member, duty).await,
             None => true,
         }
     }

@@ -32,7 +32,7 @@ pub(crate) use typed::MAX_FILES;
 use crate::cluster::routing::NO_NODES;
 use crate::health;
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use fallback::{unknown_route, wrong_method};
@@ -69,6 +69,10 @@ async fn metrics(State(app): State<Arc<AppState>>) -> Response {
     let findings = report.await.map(|flow| health::to_metrics(&flow)).unwrap_or_default();
     app.queries.update_gauges();
     tidemark_server::metrics::page(&[&app.registry.lock(), &findings])
+}
+
+async fn has_duty(State(app): State<Arc<AppState>>, Path(name): Path<String>) -> StatusCode {
+    if app.duties.contains(&name) { StatusCode::NO_CONTENT } else { StatusCode::NOT_FOUND }
 }
 
 async fn readyz(State(app): State<Arc<AppState>>) -> Response {

@@ -1,7 +1,7 @@
-//! Duties: jobs that several nodes are set up for, and that one of them does, such as sending an alert.
+//! Duties: jobs that several nodes or coordinators are set up for, and that one of them does, such as sending an alert.
 //!
-//! The node with the oldest incarnation has the duty, because it has watched the cluster for the longest time. A node that
-//! does not answer counts as absent. So a partition can make two nodes do a job, but never none.
+//! The member with the oldest incarnation has the duty, because it has watched the cluster for the longest time. A member that
+//! does not answer counts as absent. So a partition can make two members do a job, but never none.
 
 use crate::cluster::peers::Peers;
 use axum::http::{Request, StatusCode};
@@ -14,17 +14,17 @@ use tower::ServiceExt as _;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 
-/// Returns true unless an older node than `me` has the same duty.
+/// Returns true unless an older member than `me` has the same duty.
 pub(crate) async fn is_on_duty(peers: &Peers, me: &NodeId, duty: &str) -> bool {
     let view = Arc::clone(peers.routing().view());
-    // A node that is not in its own view is read-only, or has left. It is the last choice.
-    let is_older = |node: &Member| {
-        view.member(me).is_none_or(|own| (node.incarnation, &node.id) < (own.incarnation, &own.id))
+    // A member that is not in its own view is read-only, or has left. It is the last choice.
+    let is_older = |other: &Member| {
+        view.member(me).is_none_or(|own| (other.incarnation, &other.id) < (own.incarnation, &own.id))
     };
     let mut asked = Vec::new();
-    for node in view.nodes() {
-        if node.state != MemberState::Leaving && is_older(node) {
-            asked.push(has_duty(peers, &node.address, duty));
+    for other in view.members() {
+        if other.state != MemberState::Leaving && is_older(other) {
+            asked.push(has_duty(peers, &other.address, duty));
         }
     }
     !join_all(asked).await.contains(&true)

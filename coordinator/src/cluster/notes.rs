@@ -1,4 +1,4 @@
-//! Way of notes, goals, shared links, sign-outs and settings to the store.
+//! Way of notes, goals, shared links, sign-outs, deliveries and settings to the store.
 //!
 //! All coordinators prefer the same node. So its cache serves all of them, and shows each change at once.
 
@@ -37,6 +37,19 @@ pub(crate) async fn exchange_goals(
         NoteStoreClient::new(link).exchange_goals(request).await
     });
     Ok(reply.await?.goals)
+}
+
+/// Stores the deliveries of an alert, if they are given, and returns the stored ones.
+pub(crate) async fn exchange_deliveries(
+    peers: &Peers,
+    alert: &str,
+    replace: Option<v1::Deliveries>,
+) -> Result<v1::Deliveries, ApiError> {
+    let request = v1::DeliveriesRequest { alert: alert.to_owned(), replace };
+    let reply = call(peers, "deliveries", request, |link, request| async move {
+        NoteStoreClient::new(link).exchange_deliveries(request).await
+    });
+    reply.await
 }
 
 pub(crate) async fn exchange_links(

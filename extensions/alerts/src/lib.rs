@@ -6,8 +6,7 @@
 //!                      '-----> summary --------------'
 //! ```
 //!
-//! An alert keeps no state on disk. Each coordinator with an alert sends its messages, with the same identities. Of the
-//! nodes with an alert, one sends them.
+//! Of the nodes and coordinators with an alert, one sends its messages. The store has which summaries were sent.
 #![forbid(unsafe_code)]
 
 mod config;
@@ -32,7 +31,7 @@ pub use most_read::MostReadQuestion;
 pub use most_read::fuzz_feed;
 pub use owner_mails::MailServer;
 
-use delivery::{Connections, DeliveryQueue};
+use delivery::{Connections, Delivery};
 pub use metrics::AlertMetrics;
 use std::time::Duration;
 use task::AlertTask;
@@ -44,7 +43,7 @@ use tokio_util::sync::CancellationToken;
 /// Alerts of a coordinator: one background task for each.
 #[derive(Clone, Debug)]
 pub struct Alerts {
-    /// Each coordinator with an alert sends its messages, so one coordinator is enough.
+    /// Alerts of the same name on other members are the same alert.
     pub configs: Vec<AlertConfig>,
     /// Interval at which alerts read recent views. Not zero.
     pub interval: Duration,
@@ -65,21 +64,12 @@ impl Extension for Alerts {
         let metrics = AlertMetrics::new(&mut api.registry());
         let mut tasks = Vec::new();
         for alert in &self.configs {
-            let mut queues = Vec::new();
-            for destination in &alert.destinations {
-                queues.extend(DeliveryQueue::start(
-                    alert,
-                    destination,
-                    &Connections::default(),
-                    &metrics,
-                    shutdown,
-                )?);
-            }
-            tasks.push(AlertTask::new(alert, api.clone(), queues));
+            let deliveries = Delivery::all_of(alert, &Connections::default(), &metrics)?;
+            tasks.push(AlertTask::new(alert, api.clone(), deliveries, shutdown));
         }
         if let Some(server) = self.mail_server.clone() {
             server.check()?;
-            let sending = server.run(api.clone(), self.interval, metrics, shutdown.clone());
+            let sending = server.run(api.clone(), self.interval, metrics);
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(sending));
         }
         let statuses = tasks.iter().map(AlertTask::status).collect();
@@ -89,6 +79,11 @@ impl Extension for Alerts {
         Ok(route::routes(statuses)
             .merge(test_route::routes(api, &self.configs))
             .merge(most_read::routes(api)))
+    }
+
+    fn duties(&self) -> Vec<String> {
+        let mails = self.mail_server.as_ref().map(|_| MailServer::DUTY.to_owned());
+        self.configs.iter().map(|alert| alert.name.clone()).chain(mails).collect()
     }
 
     fn fixed_settings(&self) -> Vec<FixedSetting> {

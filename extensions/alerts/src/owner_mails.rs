@@ -3,20 +3,19 @@
 //! Thousands of them can be due at eight o'clock. So one task reads them one after another, and they share the connections to the server.
 
 use crate::config::{AlertConfig, Destination, EmailDestination, Secret};
-use crate::delivery::email::EmailSender;
-use crate::delivery::{Connections, DeliveryQueue};
+use crate::delivery::email::{EmailSender, mailbox};
+use crate::delivery::{Connections, Delivery};
 use crate::metrics::AlertMetrics;
 use crate::summary::schedule::SummarySchedule;
 use reqwest::Url;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::{Content, only_site};
+use tidemark_model::owner::{Content, alert_name, only_site};
 use tidemark_proto::v1;
+use tokio::sync::OnceCell;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 /// Server that sends the mails of owners.
 #[derive(Clone, Debug)]
@@ -30,11 +29,11 @@ pub struct MailServer {
 }
 
 impl MailServer {
-    /// Job of the one node that sends these mails. No alert can have this name.
+    /// Job of the one member that sends these mails. No alert can have this name.
     pub const DUTY: &str = "owners.mails";
 
     pub(crate) fn check(&self) -> Result<(), String> {
-        let senders = EmailSender::for_each_receiver(&self.to(vec![self.from.clone()]), Duration::ZERO);
+        let senders = EmailSender::for_each_receiver(&self.to(vec![self.from.clone()]));
         senders.map(drop).map_err(|error| format!("mail_server or mail_from is invalid: {error}"))
     }
 
@@ -43,11 +42,13 @@ impl MailServer {
     }
 
     fn alert(&self, record: &v1::OwnerRecord, mail: &v1::Mail) -> AlertConfig {
+        // A stored address that cannot be sent to must not keep the mail from the others.
+        let to = mail.to.iter().filter(|address| mailbox(address).is_some()).cloned().collect();
         AlertConfig {
-            name: format!("mail-{}", record.id),
+            name: alert_name(record),
             site: only_site(record).to_owned(),
             watch: Vec::new(),
-            destinations: vec![Destination::Email(self.to(mail.to.clone()))],
+            destinations: vec![Destination::Email(self.to(to))],
             quiet: None,
             summary: mail.interval.parse().ok(),
             dashboard: self.dashboard.clone(),
@@ -55,13 +56,7 @@ impl MailServer {
     }
 
     /// Looks for due mails at this interval, without end.
-    pub(crate) async fn run(
-        self,
-        api: CoordinatorApi,
-        interval: Duration,
-        metrics: AlertMetrics,
-        shutdown: CancellationToken,
-    ) {
+    pub(crate) async fn run(self, api: CoordinatorApi, interval: Duration, metrics: AlertMetrics) {
         let connections = Connections::default();
         let mut schedules = BTreeMap::new();
         let mut last_round = api.now();
@@ -69,28 +64,18 @@ impl MailServer {
             sleep(interval).await;
             let Some(settings) = api.settings() else { continue };
             let since = std::mem::replace(&mut last_round, api.now());
+            let is_on_duty = OnceCell::new();
             let mut earlier = std::mem::take(&mut schedules);
             for (record, content) in settings.in_effect() {
                 let Content::Mail(mail) = content else { continue };
                 let alert = self.alert(record, mail);
-                let created = EventTime::from_unix_ms(record.created_ms);
-                let mut schedule =
-                    earlier.remove(&record.id).unwrap_or_else(|| SummarySchedule::new(since, created));
-                if let Some(message) = schedule.due(&api, &alert).await.map(Arc::new)
-                    && api.is_on_duty(Self::DUTY).await
+                let since = since.max(EventTime::from_unix_ms(record.created_ms));
+                let mut schedule = earlier.remove(&record.id).unwrap_or_else(|| SummarySchedule::new(since));
+                if schedule.is_time(&api, &alert)
+                    && *is_on_duty.get_or_init(|| api.is_on_duty(Self::DUTY)).await
                 {
-                    match DeliveryQueue::start(
-                        &alert,
-                        &alert.destinations[0],
-                        &connections,
-                        &metrics,
-                        &shutdown,
-                    ) {
-                        Ok(queues) => {
-                            for queue in queues {
-                                queue.push(Arc::clone(&message));
-                            }
-                        }
+                    match Delivery::all_of(&alert, &connections, &metrics) {
+                        Ok(deliveries) => schedule.send(&api, &alert, deliveries).await,
                         Err(error) => {
                             tracing::warn!(site = alert.site, %error, "cannot send an owner's mail")
                         }

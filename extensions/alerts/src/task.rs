@@ -1,8 +1,8 @@
 //! Background task of one alert.
 
 use crate::config::AlertConfig;
-use crate::delivery::DeliveryQueue;
 use crate::delivery::message::{self, AlertMessage};
+use crate::delivery::{Delivery, DeliveryQueue};
 use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
 use crate::reading::views::{ReadError, ViewsReader};
@@ -16,6 +16,7 @@ use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::corrections::Corrections;
 use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
 
 /// Time for which usual views are valid.
 const USUAL_INTERVAL: Duration = Duration::from_secs(900);
@@ -31,6 +32,8 @@ pub(crate) struct AlertTask {
     status: SharedStatus,
     outbox: Outbox,
     summary: SummarySchedule,
+    deliveries: Vec<Delivery>,
+    /// One for each delivery, for incidents.
     queues: Vec<DeliveryQueue>,
 }
 
@@ -45,14 +48,19 @@ struct WatchedDimension {
 }
 
 impl AlertTask {
-    pub(crate) fn new(alert: &AlertConfig, queries: CoordinatorApi, queues: Vec<DeliveryQueue>) -> Self {
+    pub(crate) fn new(
+        alert: &AlertConfig,
+        queries: CoordinatorApi,
+        deliveries: Vec<Delivery>,
+        shutdown: &CancellationToken,
+    ) -> Self {
         let watch = |dimension: &String| WatchedDimension {
             reader: ViewsReader::new(queries.clone(), &alert.site, dimension),
             detector: Detector::new(&alert.site, dimension),
             usual_due: EventTime::EPOCH,
             is_failing: false,
         };
-        let summary = SummarySchedule::new(queries.now(), EventTime::EPOCH);
+        let summary = SummarySchedule::new(queries.now());
         Self {
             watched: alert.watch.iter().map(watch).collect(),
             status: SharedStatus::new(alert, queries.now()),
@@ -61,7 +69,11 @@ impl AlertTask {
             corrections: Corrections::default(),
             queries,
             summary,
-            queues,
+            queues: deliveries
+                .iter()
+                .map(|delivery| DeliveryQueue::start(delivery.clone(), shutdown))
+                .collect(),
+            deliveries,
         }
     }
 
@@ -108,16 +120,17 @@ impl AlertTask {
                 .await;
             }
             if !self.outbox.is_quiet(now)
-                && let Some(message) = self.summary.due(&self.queries, &self.alert).await
+                && self.summary.is_time(&self.queries, &self.alert)
+                && self.queries.is_on_duty(&self.alert.name).await
             {
-                self.send(message).await;
+                self.summary.send(&self.queries, &self.alert, self.deliveries.clone()).await;
             }
         }
     }
 
     async fn send(&self, message: AlertMessage) {
         if !self.queries.is_on_duty(&self.alert.name).await {
-            return tracing::info!(alert = self.alert.name, "another node sends the message");
+            return tracing::info!(alert = self.alert.name, "another member sends the message");
         }
         let message = Arc::new(message);
         for queue in &self.queues {

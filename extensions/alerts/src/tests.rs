@@ -1,8 +1,8 @@
 //! Delivery to local servers: the requests and mails that receivers get.
 
 use crate::config::{AlertConfig, Destination, EmailDestination, Secret};
-use crate::delivery::DeliveryQueue;
 use crate::delivery::message::{self, AlertMessage};
+use crate::delivery::{Connections, Delivery, DeliveryQueue};
 use crate::detection::incident::{Direction, Incident, IncidentId};
 use crate::detection::outbox::IncidentReport;
 use crate::metrics::AlertMetrics;
@@ -76,17 +76,10 @@ fn message_of(incidents: Vec<Incident>) -> AlertMessage {
 fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
     let mut registry = Registry::default();
     let metrics = AlertMetrics::new(&mut registry);
-    (
-        DeliveryQueue::start(
-            &alert(),
-            destination,
-            &crate::delivery::Connections::default(),
-            &metrics,
-            &CancellationToken::new(),
-        )
-        .unwrap(),
-        registry,
-    )
+    let alert = AlertConfig { destinations: vec![destination.clone()], ..alert() };
+    let deliveries = Delivery::all_of(&alert, &Connections::default(), &metrics).unwrap();
+    let start = |delivery| DeliveryQueue::start(delivery, &CancellationToken::new());
+    (deliveries.into_iter().map(start).collect(), registry)
 }
 
 type Requests = mpsc::UnboundedReceiver<(String, Value)>;
@@ -234,6 +227,23 @@ async fn a_refused_mailbox_keeps_a_mail_from_no_other() {
         assert_eq!(mail.matches("RCPT TO:").count(), 1, "{mail}");
     }
     until_counted(&registry, 2, 1).await;
+}
+
+#[tokio::test]
+async fn a_mail_has_only_full_domain_names_in_ascii() {
+    let (smtp, mut mails) = mail_server().await;
+    let email = EmailDestination {
+        smtp,
+        from: "stats@example.com".to_owned(),
+        to: vec!["dora@müller.de".to_owned()],
+    };
+    let (queues, _) = queues(&Destination::Email(email));
+    queues[0].push(Arc::new(message_of(vec![incident("/a", None)])));
+    let mail = next(&mut mails).await;
+    assert!(
+        mail.starts_with("EHLO example.com\n") && mail.contains("RCPT TO:<dora@xn--mller-kva.de>"),
+        "{mail}"
+    );
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@
 pub mod catalog;
 pub mod convert;
 pub mod day;
+pub mod deliveries;
 pub mod erasures;
 pub mod export;
 pub mod format;

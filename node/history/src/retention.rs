@@ -28,3 +28,36 @@ impl Default for Retention {
         Self { five_minutes: 9 * DAY, raw: 30 * DAY, days: 730 * DAY }
     }
 }
+
+/// Periods that settings give. Only these can shorten what a store keeps.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GivenRetention {
+    /// See [`Retention::five_minutes`].
+    pub five_minutes: Option<Duration>,
+    /// See [`Retention::raw`].
+    pub raw: Option<Duration>,
+    /// See [`Retention::days`].
+    pub days: Option<Duration>,
+}
+
+impl GivenRetention {
+    /// Returns the given periods, and the missing ones from `others`.
+    pub fn or(self, others: Retention) -> Retention {
+        Retention {
+            five_minutes: self.five_minutes.unwrap_or(others.five_minutes),
+            raw: self.raw.unwrap_or(others.raw),
+            days: self.days.unwrap_or(others.days),
+        }
+    }
+
+    /// Returns the periods for a new store.
+    pub fn or_default(self) -> Retention {
+        self.or(Retention::default())
+    }
+}
+
+impl From<Retention> for GivenRetention {
+    fn from(Retention { five_minutes, raw, days }: Retention) -> Self {
+        Self { five_minutes: Some(five_minutes), raw: Some(raw), days: Some(days) }
+    }
+}

@@ -3,8 +3,10 @@
 //! Like notes, the objects are ignored by garbage collection of every release, and copied by its backups.
 
 use crate::store::retry::Retryable;
-use crate::store::{CreateOutcome, Store, StoreError};
+use crate::store::{CreateOutcome, ObjectInfo, Store, StoreError};
 use prost::Message as _;
+use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
@@ -12,6 +14,8 @@ use xxhash_rust::xxh3::xxh3_64;
 pub(crate) const FOLDER: &str = "settings";
 /// Versions that stay, for readers and backups that have just listed them.
 const KEPT_VERSIONS: u64 = 32;
+/// Time for which any number of versions stay. Those who look for the next version this often never miss it.
+pub const KEPT_FOR: Duration = Duration::from_secs(30);
 const MAX_ATTEMPTS: usize = 16;
 
 /// Reason why the settings are unknown, or unchanged.
@@ -41,9 +45,11 @@ fn path(number: u64) -> String {
     format!("{FOLDER}/{number:012}")
 }
 
-async fn numbers(store: &Store) -> Result<Vec<u64>, StoreError> {
-    let objects = store.list(FOLDER).await?;
-    Ok(objects.iter().filter_map(|object| object.path.rsplit('/').next()?.parse().ok()).collect())
+/// Returns the numbers of the stored versions, with the times at which they were written.
+async fn versions(store: &Store) -> Result<Vec<(u64, EventTime)>, StoreError> {
+    let version =
+        |object: &ObjectInfo| Some((object.path.rsplit('/').next()?.parse().ok()?, object.modified));
+    Ok(store.list(FOLDER).await?.iter().filter_map(version).collect())
 }
 
 /// Returns the newest version; `None` if it has the number `known`.
@@ -51,7 +57,7 @@ async fn numbers(store: &Store) -> Result<Vec<u64>, StoreError> {
 /// # Errors
 /// See [`SettingsError`].
 pub async fn read_unless(store: &Store, known: Option<u64>) -> Result<Option<Settings>, SettingsError> {
-    let number = numbers(store).await?.into_iter().max().unwrap_or(0);
+    let number = versions(store).await?.into_iter().max().map_or(0, |(number, _)| number);
     if Some(number) == known {
         return Ok(None);
     }
@@ -76,7 +82,7 @@ pub async fn read(store: &Store) -> Result<Settings, SettingsError> {
     Ok(read_unless(store, None).await?.unwrap_or_default())
 }
 
-/// Returns true if the store lacks the version after this one. In a cloud, that request costs a tenth of a listing.
+/// Returns true if the store lacks the version after this one, which was the newest less than [`KEPT_FOR`] ago. In a cloud, that request costs a tenth of a listing.
 pub async fn seems_newest(store: &Store, number: u64) -> bool {
     store.lacks(&path(number + 1)).await
 }
@@ -91,11 +97,14 @@ pub async fn write(store: &Store, version: &v1::OwnerSettings) -> Result<bool, S
     if store.create(&path(version.number), bytes.into()).await? != CreateOutcome::Created {
         return Ok(false);
     }
-    let numbers = numbers(store).await?;
-    let last_outdated = numbers.iter().max().map_or(0, |newest| newest.saturating_sub(KEPT_VERSIONS));
-    for number in numbers.into_iter().filter(|&number| number <= last_outdated) {
-        // The next writer tries again.
-        _ = store.delete(&path(number)).await;
+    let versions = versions(store).await?;
+    let (newest, now) = versions.iter().max().copied().unwrap_or((0, EventTime::EPOCH));
+    let last_outdated = newest.saturating_sub(KEPT_VERSIONS);
+    for (number, written) in versions {
+        if number <= last_outdated && now.since(written) > KEPT_FOR {
+            // The next writer tries again.
+            _ = store.delete(&path(number)).await;
+        }
     }
     // A writer that has stalled may have found its number free because that version was deleted.
     Ok(version.number > last_outdated)
@@ -120,4 +129,32 @@ pub async fn change<T>(
         }
     }
     Err(SettingsError::Busy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::StoreLocation;
+    use std::time::SystemTime;
+
+    #[tokio::test]
+    async fn a_burst_of_changes_hides_none_of_them_and_is_pruned_later() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(&folder.path().to_str().unwrap().parse::<StoreLocation>().unwrap()).unwrap();
+        let version = |number| v1::OwnerSettings { number, ..v1::OwnerSettings::default() };
+        let date_all = |time| {
+            for file in std::fs::read_dir(folder.path().join(FOLDER)).unwrap() {
+                std::fs::File::open(file.unwrap().path()).unwrap().set_modified(time).unwrap();
+            }
+        };
+        for number in 1..=KEPT_VERSIONS + 8 {
+            assert!(write(&store, &version(number)).await.unwrap());
+            date_all(SystemTime::now());
+        }
+        assert!(!seems_newest(&store, 0).await && !seems_newest(&store, 1).await);
+
+        date_all(SystemTime::now() - 2 * KEPT_FOR);
+        assert!(write(&store, &version(KEPT_VERSIONS + 9)).await.unwrap());
+        assert_eq!(versions(&store).await.unwrap().len() as u64, KEPT_VERSIONS);
+    }
 }

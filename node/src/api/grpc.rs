@@ -70,6 +70,7 @@ pub(crate) struct Inner {
     pub(crate) recovered: Arc<AtomicBool>,
     pub(crate) rules: ShardRules,
     pub(crate) import_times: TimeRules,
+    pub(crate) keep_days: Duration,
     pub(crate) keep_params: KeepParams,
     /// Without those that owners have set.
     pub(crate) calendars: SiteCalendars,

@@ -1,10 +1,12 @@
-//! `NoteStore`: notes, goals, shared links and sign-outs, for coordinators.
+//! `NoteStore`: notes, goals, shared links, sign-outs and deliveries, for coordinators.
 
 use crate::api::sign_outs::SignOutCache;
 use crate::api::site_records::{CACHE_TTL, RecordCache, RecordRequest, RecordRules};
 use crate::committed::history::NodeHistory;
 use crate::query::change_notifier::ChangeNotifier;
 use std::sync::Arc;
+use tidemark_history::deliveries;
+use tidemark_history::store::Store;
 use tidemark_model::data::time::Clock;
 use tidemark_proto::v1;
 use tonic::{Request, Response, Status};
@@ -42,11 +44,13 @@ impl NoteService {
         cache: &RecordCache<R>,
         request: RecordRequest<R>,
     ) -> Result<Vec<R>, Status> {
-        // Until then the store may be another one, or an empty mount point.
-        if self.history.identity().is_none() {
-            return Err(Status::unavailable("the store has not answered since the node started"));
-        }
-        cache.exchange(self.history.store().clone(), request, self.clock.now()).await
+        cache.exchange(self.store()?.clone(), request, self.clock.now()).await
+    }
+
+    /// Until the store has shown its identity, it may be another one, or an empty mount point.
+    fn store(&self) -> Result<&Store, Status> {
+        let store = self.history.identity().map(|_| self.history.store());
+        store.ok_or_else(|| Status::unavailable("the store has not answered since the node started"))
     }
 }
 
@@ -96,7 +100,19 @@ impl v1::note_store_server::NoteStore for NoteService {
         &self,
         request: Request<v1::SignOutsRequest>,
     ) -> Result<Response<v1::SignOutsReply>, Status> {
-        let store = self.history.identity().map(|_| self.history.store());
+        let store = self.store().ok();
         Ok(Response::new(self.sign_outs.exchange(store, request.into_inner(), self.clock.now()).await))
+    }
+
+    async fn exchange_deliveries(
+        &self,
+        request: Request<v1::DeliveriesRequest>,
+    ) -> Result<Response<v1::Deliveries>, Status> {
+        let v1::DeliveriesRequest { alert, replace } = request.into_inner();
+        let stored = match replace {
+            Some(new) => deliveries::write(self.store()?, &alert, &new).await.map(|()| new),
+            None => deliveries::read(self.store()?, &alert).await,
+        };
+        stored.map(Response::new).map_err(|error| Status::unavailable(error.to_string()))
     }
 }

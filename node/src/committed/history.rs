@@ -15,6 +15,7 @@ use crate::replication::peers::store_discovery::StoreDiscovery;
 use parking_lot::{Mutex, MutexGuard};
 use sites::UnlistedSites;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -108,6 +109,8 @@ pub(crate) struct NodeHistory {
     identity: OnceLock<StoreIdentity>,
     /// Name of the store in the known records.
     timeline: OnceLock<StoreIdentity>,
+    /// Times whose events a restore may have lost.
+    pub(crate) lost: OnceLock<Vec<Range<EventTime>>>,
     unlisted_sites: Mutex<UnlistedSites>,
     /// Newest replacement that queries have missed, and the end of their wait.
     missed_replacement: Mutex<(u64, Instant)>,
@@ -153,6 +156,7 @@ impl NodeHistory {
             joined,
             identity: OnceLock::new(),
             timeline: OnceLock::new(),
+            lost: OnceLock::new(),
             unlisted_sites: Mutex::default(),
             missed_replacement: Mutex::new((0, Instant::now())),
             restore_again_at: tokio::sync::Mutex::default(),
@@ -244,7 +248,7 @@ impl NodeHistory {
     ) -> Result<(), RetryError<StoreRefused>> {
         let unique = self.new_attempt();
         let settings = RetryPolicy { give_up: None, ..self.retry() };
-        let (identity, timeline) = retry(&settings, self.shutdown.clone().cancelled_owned(), || async {
+        let (identity, facts) = retry(&settings, self.shutdown.clone().cancelled_owned(), || async {
             let expected = match self.known_store.expected() {
                 // A new node asks the others for the cluster's store.
                 None => peers.identity(self.known_store.forgotten()).await,
@@ -252,8 +256,7 @@ impl NodeHistory {
             };
             let joining = async {
                 let identity = join(&self.store, self.shards, expected, unique).await?;
-                let facts = store_facts(&self.store).await?;
-                Ok((identity, facts.timeline(identity)))
+                Ok((identity, store_facts(&self.store).await?))
             };
             let joined: Result<_, StoreRefused> = joining.await;
             // The caller reports a store that must not be used.
@@ -264,7 +267,9 @@ impl NodeHistory {
             })
         })
         .await?;
+        let timeline = facts.timeline(identity);
         let _ = self.timeline.set(timeline);
+        let _ = self.lost.set(facts.lost);
         self.remember_store(identity).await;
         self.joined.store(true, Ordering::Relaxed);
         self.note_store_up();

@@ -3,6 +3,7 @@
 //! The node keeps the rules in the file `acceptance-rules`, and exchanges them with the other nodes.
 
 use crate::config::NodeConfig;
+use crate::ingest::refusal::refusal;
 use crate::replication::peers::Peers;
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
@@ -17,6 +18,7 @@ use tidemark_model::cluster::acceptance::{AcceptanceRules, RuleHistory};
 use tidemark_model::cluster::identity_scope::SiteSet;
 use tidemark_model::cluster::member::{Incarnation, Member, NodeId, View};
 use tidemark_model::cluster::scope_history::ScopeHistory;
+use tidemark_model::data::events::event::check_seal_time;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -130,6 +132,26 @@ impl Acceptance {
         self.change_scopes(|scopes| scopes.postpone(EventTime::from_unix_ms(scoped_from_ms)));
     }
 
+    /// Checks the seal time of a batch or block. One that has waited unusually long is noted, because it makes older answers depend on journals.
+    ///
+    /// Its sender may have acknowledged the events before a long outage, and commits recognise a repetition at any age. So it may be as old as
+    /// `keep_days`. That is `None` if a receiver's clock has a part in the times, which then differ in a repetition.
+    pub(crate) fn admit_seal_time(
+        &self,
+        sealed_at: EventTime,
+        now: EventTime,
+        keep_days: Option<Duration>,
+    ) -> Result<(), v1::Refusal> {
+        let limits = self.history.borrow().limits_since(now);
+        let max_age = keep_days.map_or(limits.accept_late, |days| days.max(limits.oldest()));
+        check_seal_time(sealed_at, now, max_age)
+            .map_err(|wrong| refusal(v1::RefusalReason::BadSealTime, wrong.to_owned()))?;
+        if now.since(sealed_at) > limits.oldest() {
+            self.change(|history| history.note_long_wait(sealed_at, now));
+        }
+        Ok(())
+    }
+
     /// Notes that a token for these sites sends blocks.
     pub(crate) fn note_sender(&self, sites: &SiteSet, now: EventTime) {
         self.change_scopes(|scopes| scopes.note_sender(sites, now));
@@ -156,7 +178,7 @@ impl Acceptance {
         }
     }
 
-    /// Exchanges rules with each node that appears or restarts, and with all when scopes change. Saves every change, until the task is aborted.
+    /// Exchanges rules with each node that appears or restarts, and with all when rules or scopes change. Saves every change, until the task is aborted.
     pub(crate) async fn run(
         self: Arc<Self>,
         peers: Arc<Peers>,
@@ -189,6 +211,7 @@ impl Acceptance {
             tokio::select! {
                 biased;
                 Ok(()) = changes.changed() => {
+                    exchanged.clear();
                     let acceptance = Arc::clone(&self);
                     work::run(move || acceptance.save()).await;
                 }

@@ -16,7 +16,7 @@ use tidemark_proto::encoded::EncodedBatch;
 pub(crate) fn time_rules(config: &NodeConfig) -> TimeRules {
     let has_default = config.times.accept_late == DEFAULT_ACCEPT_LATE;
     if has_default {
-        config.times.or(TimeRules { accept_old: config.retention.days, ..config.times })
+        config.times.or(TimeRules { accept_old: config.retention.or_default().days, ..config.times })
     } else {
         config.times
     }

@@ -148,6 +148,7 @@ impl Node {
         let stop = CancellationToken::new();
         storage.connect(&config, &parts, &stop).await?;
         storage.decide_own_names(&mut config).await;
+        storage.complete_retention(&mut config).await;
 
         let id = config.id.clone();
         let journal = storage.journal.clone();

@@ -106,7 +106,7 @@ impl RunningParts {
         let job_contexts = JobContexts::new(&config, &storage.history, &parts.clock, Arc::clone(&settings));
         let exchange = ExchangeParts {
             config: config.regions.clone(),
-            retention: config.retention,
+            retention: config.retention.or_default(),
             clock: Arc::clone(&parts.clock),
             view: view.clone(),
             acceptance: Arc::clone(&storage.acceptance),
@@ -122,7 +122,7 @@ impl RunningParts {
         let past_orders = PastOrders::new(
             Arc::clone(&storage.history),
             Arc::clone(&parts.clock),
-            config.retention.raw,
+            config.retention.or_default().raw,
             config.memory_budget_bytes,
         );
         let context = TaskContext {
@@ -189,6 +189,7 @@ impl RunningParts {
             rules: resources.rules.clone(),
             keep_params: config.keep_params.clone(),
             import_times: imported_days::time_rules(config),
+            keep_days: config.retention.or_default().days,
             acceptance: storage.acceptance,
             orders: WaitingOrders::default(),
             past_orders: Arc::clone(&self.context.past_orders),

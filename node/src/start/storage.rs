@@ -10,6 +10,7 @@ use crate::replication::peers::store_discovery::StoreDiscovery;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::reader::{Reader, ReaderConfig};
+use tidemark_history::rules::{StoreRules, kept_so_far};
 use tidemark_history::store::Store;
 use tidemark_history::store::known_store::KnownStoreFile;
 use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy, writer_seed};
@@ -113,6 +114,23 @@ impl Storage {
             let remedy = "to let edges fill one, write default.NAME in --dimensions, or remove it from --add-dimensions: docs/schema.md";
             tracing::warn!(%names, remedy, "your dimensions replace defaults of their names");
         }
+    }
+
+    /// Takes from the store what the settings leave open about retention. Without an answer, maintenance asks before it deletes anything.
+    pub(super) async fn complete_retention(&self, config: &mut NodeConfig) {
+        let Some(history) = self.history.catalog().map(|catalog| catalog.current()) else { return };
+        let reading = tokio::time::timeout(CONNECT_WITHIN, kept_so_far(self.history.store(), &history));
+        let Ok(Ok(kept)) = reading.await else { return };
+        let own = StoreRules { old_events: std::mem::take(&mut config.old_events), ..StoreRules::default() };
+        let StoreRules { old_events, retention, .. } = own.completed(config.retention, &kept);
+        if retention != config.retention.or_default() {
+            tracing::info!(
+                ?retention,
+                "the store keeps more than the defaults, until a setting says otherwise"
+            );
+        }
+        config.old_events = old_events;
+        config.retention = retention.into();
     }
 }
 

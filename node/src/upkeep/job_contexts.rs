@@ -43,7 +43,7 @@ impl JobContexts {
             schema: Arc::clone(&config.schema),
             calendars: config.calendars.clone(),
             old_events: config.old_events.clone(),
-            retention: config.retention,
+            retention: config.retention.or_default(),
         };
         let merge_bytes = (config.memory_budget_bytes / 4).max(MIN_MERGE_BYTES);
         Self {

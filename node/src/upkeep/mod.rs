@@ -82,6 +82,7 @@ impl BackgroundTasks {
         others.push(tokio::spawn(Arc::clone(&context.regions).run()));
         others.push(tokio::spawn(Arc::clone(&context.settings).follow()));
         others.push(tokio::spawn(settings::erase_removed_sites(context.clone())));
+        others.push(tokio::spawn(settings::forget_erased_sites(context.clone())));
         let tables = maintenance::PublisherTask::new(context);
         others.extend(tables.map(|tables| tokio::spawn(tables.run(stop.clone()))));
         let verifier = verification::CommitVerifier::new(context);

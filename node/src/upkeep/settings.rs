@@ -2,13 +2,15 @@
 
 use super::TaskContext;
 use crate::committed::history::NodeHistory;
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::jobs::{self, JobContext};
 use tidemark_history::store::Store;
 use tidemark_history::{settings, site_records};
-use tidemark_model::owner::{Settings, change};
+use tidemark_model::data::web::canonical::is_same_site;
+use tidemark_model::owner::{Content, Settings, change, only_site};
 use tidemark_proto::v1;
 use tidemark_server::access::Access;
 use tidemark_server::log_throttle::LogThrottle;
@@ -17,7 +19,8 @@ use tokio::time::{Instant, sleep};
 
 /// Time after which a change through another node is known.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
-/// Interval of listings. Polling for the next number misses a burst of changes that has already pruned it.
+const _: () = assert!(4 * LOOK_EVERY.as_secs() < settings::KEPT_FOR.as_secs());
+/// Interval of listings. Polling for the next number misses a version that was deleted by hand.
 const LIST_EVERY: Duration = Duration::from_mins(10);
 const ERASE_EVERY: Duration = Duration::from_mins(1);
 const ERASE_AGAIN_AFTER: Duration = Duration::from_hours(1);
@@ -120,6 +123,38 @@ pub(super) async fn erase_removed_sites(node: TaskContext) {
         {
             tracing::warn!(%error, "cannot erase a removed site; retrying later");
             sleep(ERASE_AGAIN_AFTER).await;
+        }
+    }
+}
+
+/// Drops the tables in memory that have events of an erased site, forever. The store answers for their buckets from then on.
+pub(super) async fn forget_erased_sites(node: TaskContext) {
+    let mut newest = node.settings.newest.subscribe();
+    let mut forgotten = BTreeSet::new();
+    loop {
+        let settings = newest.borrow_and_update().clone().map(|known| known.settings).unwrap_or_default();
+        // Each further erasure of a site has another time.
+        let erased: BTreeSet<(String, Option<i64>)> = (settings.version.records.iter())
+            .filter_map(|record| match &record.content {
+                Some(Content::Removal(removal)) if removal.is_erased => {
+                    Some((only_site(record).to_owned(), removal.erase_at_ms))
+                }
+                _ => None,
+            })
+            .collect();
+        for (site, _) in erased.difference(&forgotten) {
+            let committed = node.history.hand_over.current();
+            let with_site = committed
+                .tables()
+                .iter()
+                .filter(|(_, tables)| tables.sites().any(|other| is_same_site(other, site)));
+            if let Some(last) = with_site.map(|(bucket, _)| bucket).max() {
+                node.history.hand_over.drop_tables(last.next()).await;
+            }
+        }
+        forgotten = erased;
+        if newest.changed().await.is_err() {
+            return;
         }
     }
 }

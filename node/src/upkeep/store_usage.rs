@@ -46,7 +46,7 @@ impl StoreMeter {
         Self {
             history: Arc::clone(&context.history),
             clock: Arc::clone(&context.clock),
-            retention: context.config.retention,
+            retention: context.config.retention.or_default(),
             job_contexts: context.job_contexts.clone(),
             routing: context.resources.routing.clone(),
             folder,

@@ -76,7 +76,7 @@ fn event(random: &mut SplitMix64, time_ms: i64, urls: u64) -> v1::Event {
 
 fn settings(config: &mut NodeConfig) {
     config.times.accept_late = LONG;
-    config.retention = Retention { five_minutes: LONG, raw: LONG, days: LONG };
+    config.retention = Retention { five_minutes: LONG, raw: LONG, days: LONG }.into();
     config.settle = Duration::from_secs(2);
     config.compact_after = LONG;
     config.keep = Duration::ZERO;

@@ -132,8 +132,8 @@ async fn connect(cluster: &Cluster, until: Instant) {
         for at in 0..CONNECTIONS {
             let Ok(mut stream) = TcpStream::connect(addresses[at % addresses.len()]).await else { continue };
             let said: &[u8] = match at % 4 {
-                0 => b"GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n",
-                1 => b"POST /v1/query HTTP/1.1\r\nhost: x\r\ncontent-length: 100\r\n\r\n{\"site\"",
+                0 => b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n",
+                1 => b"POST /v1/query HTTP/1.1\r\nhost: localhost\r\ncontent-length: 100\r\n\r\n{\"site\"",
                 2 => b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
                 _ => b"",
             };

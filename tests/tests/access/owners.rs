@@ -8,8 +8,12 @@ use reqwest::{Client, Method, Response};
 use serde_json::{Value, json};
 use std::path::Path;
 use tempfile::TempDir;
+use tidemark_history::deliveries;
+use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::time::Clock as _;
+use tidemark_model::owner::alert_name;
 use tidemark_node::clock::SystemClock;
+use tidemark_proto::v1;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, run};
 use tidemark_tests::http::{plain_client, until_ready};
@@ -72,11 +76,15 @@ impl Browser {
         Some(Self { cookie, ..stranger })
     }
 
-    async fn first_owner(client: Client, server: String, store: &Path) -> Self {
+    async fn new_owner(client: Client, server: String, store: &Path) -> Self {
         let link =
             String::from_utf8(run(&["owner", "--store", store.to_str().unwrap()]).await.stdout).unwrap();
         let invitation = json!({"secret": link.trim().split_once("#join=").unwrap().1});
-        let owner = Self { client, server, cookie: String::new() }.join(&invitation).await.unwrap();
+        Self { client, server, cookie: String::new() }.join(&invitation).await.unwrap()
+    }
+
+    async fn first_owner(client: Client, server: String, store: &Path) -> Self {
+        let owner = Self::new_owner(client, server, store).await;
         owner.post("/v1/settings/sites", json!({"site": SHOP, "timezone": "Asia/Tokyo"})).await;
         owner
     }
@@ -378,14 +386,19 @@ async fn records_survive_two_coordinators_an_outage_and_a_backup() {
     drop((node, coordinators, later));
     let report =
         String::from_utf8(run(&["restore", "--from", &backups, "--store", &restored]).await.stdout).unwrap();
-    assert!(
-        has_all(&report) && !report.contains(&names[0]) && report.contains("a link that has not been used"),
-        "{report}"
-    );
+    assert!(has_all(&report) && !report.contains(&names[0]) && report.contains("suspended: "), "{report}");
     let seed = address();
     let _node = members.node("n2", &seed, &[]).await;
     let coordinator = members.coordinator(&seed, &[]).await;
     let owner = first.at(&coordinator);
+    let rescuer = Browser::new_owner(members.0.http(), owner.server.clone(), restored.as_ref()).await;
+    assert_eq!(owner.status("/v1/settings").await, 401, "no right comes back by itself");
+    let records = rescuer.get(&listing).await["records"].take();
+    let suspended = records.as_array().unwrap().iter().filter(|record| record["isSuspended"] == true);
+    for record in suspended {
+        let path = format!("/v1/settings/resumptions?id={}", record["id"].as_str().unwrap());
+        assert_eq!(rescuer.send(Method::POST, &path, "").await.status(), 204);
+    }
     until("the owner is back", async || owner.status("/v1/settings").await == 200).await;
     let removal = &owner.get("/v1/settings").await["records"][0];
     assert_eq!([&removal["kind"], &removal["eraseAt"]], [&json!("removal"), &Value::Null]);
@@ -419,4 +432,29 @@ async fn an_edge_learns_of_a_site_and_remembers_it_while_the_nodes_are_away() {
     let _edge = Process::start(&arguments, "edge is listening").await.unwrap();
     until("the edge remembers it", async || reader.status(&pixel).await == 200).await;
     assert_eq!(reader.status("/t.gif?site=other.example&url=/").await, 403);
+}
+
+#[tokio::test]
+async fn the_owner_sees_whom_the_last_mail_has_not_reached() {
+    let OneServer { owner, data, .. } = &OneServer::start().await;
+    let mail = |to: &str| json!({"site": SHOP, "interval": "weekly", "to": ["ann@example.com", to]});
+    assert_eq!(owner.send(Method::POST, "/v1/settings/mails", mail("x@-example.com")).await.status(), 400);
+    let id =
+        owner.post("/v1/settings/mails", mail("bo@example.com")).await["id"].as_str().unwrap().to_owned();
+    let delivery = |receiver: &str, error: &str| v1::Delivery {
+        receiver: receiver.to_owned(),
+        error: error.to_owned(),
+        ..v1::Delivery::default()
+    };
+    let deliveries = vec![delivery("ann@example.com", ""), delivery("bo@example.com", "550")];
+    let store = Store::attach(&StoreLocation::Folder(data.path().join("history"))).unwrap();
+    let name = alert_name(&v1::OwnerRecord { id, ..v1::OwnerRecord::default() });
+    deliveries::write(&store, &name, &v1::Deliveries { deliveries, ..v1::Deliveries::default() })
+        .await
+        .unwrap();
+
+    let records = owner.get(&format!("/v1/settings?site={SHOP}")).await["records"].take();
+    let failure =
+        json!({"to": "bo@example.com", "time": "1970-01-01T00:00:00Z", "error": "550", "isRetried": false});
+    assert_eq!(records.as_array().unwrap().last().unwrap()["failures"], json!([failure]));
 }

@@ -19,7 +19,7 @@ use tidemark_proto::v1::ingest_client::IngestClient;
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_proto::v1::refused_events_client::RefusedEventsClient;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::clusters::processes::{Process, free_port, program, run};
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, free_port, program, run};
 use tidemark_tests::clusters::secured::Secured;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -603,4 +603,27 @@ async fn listening_beyond_loopback_requires_both_flags() {
         assert_eq!(ended.status.code(), Some(2), "{arguments:?}: {said}");
         assert!(said.contains(named), "{arguments:?}: {said}");
     }
+}
+
+#[tokio::test]
+async fn a_server_without_tokens_answers_nobody_behind_a_proxy() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().to_str().unwrap();
+    let arguments = ["node", "--single", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", data];
+    let node = Process::start(&arguments, READY_COORDINATOR).await.unwrap();
+    let address = node.address(READY_COORDINATOR);
+    let client = tidemark_tests::http::client(&address);
+    let get = async |path: &str, (name, value): (&str, &str)| {
+        let reply = client.get(format!("http://{address}{path}")).header(name, value).send().await.unwrap();
+        (reply.status().as_u16(), reply.text().await.unwrap())
+    };
+    for header in [("x-forwarded-for", "203.0.113.9"), ("host", "stats.example.com")] {
+        for (path, status) in [("/v1/events?site=example.com", 403), ("/v1/most-read?site=example.com", 401)]
+        {
+            let refusal = get(path, header).await;
+            assert!(refusal.0 == status && refusal.1.contains("--tokens"), "{path}: {refusal:?}");
+        }
+        assert_eq!(get("/healthz", header).await.0, 200);
+    }
+    assert_eq!(get("/v1/describe", ("host", "localhost")).await.0, 200);
 }

@@ -377,7 +377,7 @@ async fn a_day_without_the_columns_of_goals_answers_from_raw_events_and_then_nam
         queries.push(query);
     }
 
-    restart(&mut cluster, 1, |node| node.retention.raw = DAY).await;
+    restart(&mut cluster, 1, |node| node.retention.raw = Some(DAY)).await;
     until_files(&history, "replacements", 3).await;
     restart(&mut cluster, 1, |_| {}).await;
     // Names of the schema alone read as empty.

@@ -149,7 +149,7 @@ async fn find_all_spellings(nodes: usize) {
     restart(&mut cluster, nodes, |_| {}).await;
     assert_eq!(get(&cluster, &search).await["events"], json!([]));
 
-    restart(&mut cluster, nodes, |node| node.retention.raw = DAY).await;
+    restart(&mut cluster, nodes, |node| node.retention.raw = Some(DAY)).await;
     until_files(&history, "months", 1).await;
     restart(&mut cluster, nodes, |_| {}).await;
     assert_found_together(&cluster, day).await;

@@ -107,7 +107,7 @@ async fn every_event_is_found_once_in_the_journal_in_commits_and_in_compacted_da
 
     for node in 0..2 {
         cluster.stop_node(node).await;
-        cluster.start_node_with(node, |node| node.retention.raw = MINUTE).await;
+        cluster.start_node_with(node, |node| node.retention.raw = Some(MINUTE)).await;
     }
     cluster.until_history_is_read().await;
     let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;

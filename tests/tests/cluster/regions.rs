@@ -298,11 +298,11 @@ async fn a_new_region_gets_old_days_without_bound_sites() {
     let history = eu.folder.path().join("history");
     restart(&mut eu, 1, |node| node.compact_after = Duration::ZERO).await;
     until_files(&history, "replacements", DAYS as usize).await;
-    restart(&mut eu, 1, |node| node.retention.raw = DAY).await;
+    restart(&mut eu, 1, |node| node.retention.raw = Some(DAY)).await;
     until_files(&history, "months", 2).await;
     let (expected, _) = ask_all(&eu.http, &questions).await;
 
-    let us = regions.start_with("us", 1, |node| node.retention.raw = DAY).await;
+    let us = regions.start_with("us", 1, |node| node.retention.raw = Some(DAY)).await;
     restart(&mut eu, 1, |node| {
         node.regions = RegionConfig { region: "eu".parse().ok(), ..regions.config.clone() }
     })

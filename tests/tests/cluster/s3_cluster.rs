@@ -30,7 +30,7 @@ fn s3() -> S3Server {
 fn relax_timeouts(node: &mut NodeConfig, coordinator: &mut CoordinatorConfig) {
     quick(node, coordinator);
     node.times.accept_late = ACCEPT_LATE;
-    node.retention = Retention { five_minutes: ACCEPT_LATE, raw: ACCEPT_LATE, days: ACCEPT_LATE };
+    node.retention = Retention { five_minutes: ACCEPT_LATE, raw: ACCEPT_LATE, days: ACCEPT_LATE }.into();
     node.compact_after = ACCEPT_LATE;
 }
 

@@ -226,8 +226,8 @@ async fn with_summaries(interval: SummaryInterval, webhook: String) -> Cluster {
     Cluster::start(1, 2, noon(), |node, coordinator| {
         quick(node, coordinator);
         node.times.accept_late = 80 * DAY;
-        node.retention.raw = 90 * DAY;
-        node.retention.five_minutes = 90 * DAY;
+        node.retention.raw = Some(90 * DAY);
+        node.retention.five_minutes = Some(90 * DAY);
         coordinator.extensions = vec![Arc::new(Alerts::new(vec![alert.clone()]))];
         coordinator.ingest_timeout = Duration::from_secs(60);
     })

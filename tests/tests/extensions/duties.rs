@@ -10,7 +10,7 @@ use tidemark_tests::traffic::history_support::noon;
 use tokio_util::sync::CancellationToken;
 
 #[derive(Default)]
-struct CapturedApi(OnceLock<CoordinatorApi>);
+pub(super) struct CapturedApi(pub(super) OnceLock<CoordinatorApi>);
 
 impl fmt::Debug for CapturedApi {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -30,7 +30,7 @@ async fn a_node_leaves_a_duty_only_to_an_older_node_that_has_it() {
     let captured = Arc::new(CapturedApi::default());
     let mut cluster = Cluster::start(3, 4, noon(), |node, coordinator| {
         node.duties = vec!["everywhere".to_owned(), format!("only-{}", node.id)];
-        coordinator.node = Some("n1".parse().unwrap());
+        coordinator.member = Some("n1".parse().unwrap());
         coordinator.extensions = vec![Arc::clone(&captured) as _];
     })
     .await;

@@ -4,5 +4,6 @@ mod alerts;
 mod compare;
 mod destinations;
 mod duties;
+mod mails;
 pub(crate) mod mcp;
 mod most_read;

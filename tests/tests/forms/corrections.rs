@@ -147,7 +147,14 @@ async fn an_erased_site_leaves_its_neighbours_whole_and_the_store_verifies() {
         jobs::erase(&context, SHOP).await.unwrap();
         let report = verify(&store, SHARDS).await;
         assert!(report.is_equal(), "{:#?}", report.differences);
-        super::support::restart(&mut cluster, 1, |_| {}).await;
+        if matches!(forms, [Form::ClosedTables]) && !neighbours.is_empty() {
+            // The site is added anew while the node still has its tables in memory.
+            let erased = v1::RemovedSite { is_erased: true, ..v1::RemovedSite::default() };
+            cluster.set_records(SHOP, vec![Content::Removal(erased)]).await;
+            cluster.set_records(SHOP, Vec::new()).await;
+        } else {
+            super::support::restart(&mut cluster, 1, |_| {}).await;
+        }
         let rows = Value::from_iter(neighbours.iter().map(|site| json!([site, 210])));
         until("only the neighbours are left", async || {
             ask(&cluster, "site=*&measures=count()&groupBy=site").await["rows"] == rows
@@ -183,6 +190,20 @@ async fn days_with_only_totals_follow_moves_and_ignore_the_corrections_of_anothe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_filter_follows_a_page_with_more_addresses_than_it_can_list() {
+    let cluster = Cluster::start(1, SHARDS, clock(), relax_timeouts).await;
+    post(&cluster, SHOP, days_before(clock().now(), 0)).await;
+    let pages = (0..300).map(|number| moved(SHOP, &format!("/{number}"), "/new"));
+    let hosts = (0..200).map(|number| moved(SHOP, &format!("https://{number}.example"), ""));
+    let used = [moved(SHOP, "/old", "/new"), moved(SHOP, "https://blog.example", "")];
+    cluster.set_records(SHOP, pages.chain(hosts).chain(used).collect()).await;
+    for (filter, views) in [("url=/7", 5), ("url!=/old", 203)] {
+        let answer = ask(&cluster, &format!("site={SHOP}&measures=views&filter={filter}")).await;
+        assert_eq!(answer["rows"], json!([[views]]), "{filter}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_site_takes_none_of_the_filters_of_a_query_or_search() {
     let cluster = Cluster::start(1, SHARDS, clock(), relax_timeouts).await;
     for site in [SHOP, "other.example"] {
@@ -214,7 +235,8 @@ async fn a_node_finds_the_newest_settings_after_an_outage_in_which_the_next_vers
         .await
         .unwrap();
     }
-    assert!(settings::seems_newest(&elsewhere, 1).await, "version 2 is pruned");
+    // As a writer does once the version is old enough.
+    std::fs::remove_file(away.join("settings/000000000002")).unwrap();
     until("the node doubts its version", async || sites().await.is_none()).await;
 
     std::fs::rename(&away, &store).unwrap();

@@ -149,7 +149,7 @@ async fn totals_alone_have_the_views_of_co_authors_but_not_their_visitors() {
     cluster.until_committed().await;
     restart(&mut cluster, 1, |node| {
         node.compact_after = Duration::ZERO;
-        node.retention.raw = DAY;
+        node.retention.raw = Some(DAY);
         node.old_events = [(SITE.to_owned(), OldEvents::Totals)].into();
     })
     .await;

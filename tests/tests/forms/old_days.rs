@@ -69,7 +69,7 @@ async fn late_values_keep_their_names_beside_a_commit_a_compacted_day_and_a_mont
     assert_clicks(&cluster, day, 9).await;
     restart(&mut cluster, 1, |node| {
         node.settle = Duration::ZERO;
-        node.retention.raw = DAY;
+        node.retention.raw = Some(DAY);
     })
     .await;
     cluster.until_committed().await;
@@ -104,7 +104,7 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
     // Each node is the only one with the short retention once, so one of these is the node that deletes.
     for node in 0..2 {
         cluster.stop_node(node).await;
-        cluster.start_node_with(node, |node| node.retention.days = DAY).await;
+        cluster.start_node_with(node, |node| node.retention.days = Some(DAY)).await;
         cluster.until_active(node, 2).await;
         let output = String::from_utf8(run(&retain).await.stdout).unwrap();
         assert!(output.starts_with("0 days have data that expired"), "{output}");
@@ -117,20 +117,54 @@ async fn a_day_expires_when_all_nodes_agree_and_stays_expired_after_a_late_event
         }
         cluster.start_node_with(1 - node, |_| {}).await;
         cluster.stop_node(node).await;
-        cluster.start_node_with(node, |node| node.retention.days = 730 * DAY).await;
+        cluster.start_node_with(node, |node| node.retention.days = Some(730 * DAY)).await;
         cluster.until_history_is_read().await;
         cluster.until_active(node, 2).await;
         assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]));
     }
 
-    restart(&mut cluster, 2, |node| node.retention.days = DAY).await;
+    restart(&mut cluster, 2, |node| node.retention.days = Some(DAY)).await;
     until_expired(&cluster, day, 0).await;
-    restart(&mut cluster, 2, |node| node.retention.days = 730 * DAY).await;
+    restart(&mut cluster, 2, |node| node.retention.days = Some(730 * DAY)).await;
     let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
     post_clicks(&cluster, day, &[4]).await;
     until_files(&history, "replacements", replacements + 1).await;
     restart(&mut cluster, 2, |_| {}).await;
     until_expired(&cluster, day, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_without_the_setting_keeps_what_the_store_has_kept() {
+    let clock = clock();
+    let day = days_before(clock.now(), 900);
+    let mut cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.compact_after = Duration::ZERO;
+        node.times.accept_late = 1826 * DAY;
+        node.retention.days = Some(1826 * DAY);
+    })
+    .await;
+    let history = cluster.folder.path().join("history");
+    post_clicks(&cluster, day, &[1, 2, 3]).await;
+    until_files(&history, "replacements", 1).await;
+    // The second start finds only what the first one has recorded, and the third one no record at all.
+    for start in 1..=3 {
+        cluster.stop_node(0).await;
+        if start == 3 {
+            std::fs::remove_dir_all(history.join("rules")).unwrap();
+        }
+        cluster.start_node_with(0, |node| node.retention.days = None).await;
+        cluster.until_history_is_read().await;
+        // Retention runs between two compactions.
+        let replacements = std::fs::read_dir(history.join("replacements")).unwrap().count();
+        for done in 1..=2 {
+            post_clicks(&cluster, day.plus(899 * DAY), &[1]).await;
+            until_files(&history, "replacements", replacements + done).await;
+        }
+        assert_eq!(json!(cluster.http.rows(question(day)).await), json!([[3]]), "start {start}");
+    }
+    restart(&mut cluster, 1, |node| node.retention.days = Some(730 * DAY)).await;
+    until_expired(&cluster, day, 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -154,7 +188,7 @@ async fn after_a_long_stop_the_retention_of_an_absent_node_counts_for_a_day_and_
         File::open(path).unwrap().set_modified(stopped).unwrap();
     }
 
-    cluster.start_node_with(0, |node| node.retention.days = DAY).await;
+    cluster.start_node_with(0, |node| node.retention.days = Some(DAY)).await;
     cluster.until("the rules are recorded", |_| own.metadata().unwrap().modified().unwrap() != stopped).await;
     restart(&mut cluster, 1, |_| {}).await;
     // Retention runs between two compactions.

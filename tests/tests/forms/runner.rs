@@ -75,7 +75,7 @@ impl Case {
                     .await;
             }
             Form::Months => {
-                restart(cluster, nodes, |node| node.retention.raw = DAY).await;
+                restart(cluster, nodes, |node| node.retention.raw = Some(DAY)).await;
                 // One record for each compaction, one for the expiry, and one for each month.
                 let records = self.days + 1 + self.months;
                 until_files(&cluster.folder.path().join("history"), "replacements", records).await;

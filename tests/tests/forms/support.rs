@@ -38,7 +38,7 @@ pub(crate) fn relax_timeouts(config: &mut NodeConfig, coordinator: &mut Coordina
     config.query_timeout = Duration::from_secs(30);
     coordinator.query_timeout = Duration::from_secs(30);
     config.times.accept_late = ACCEPT_LATE;
-    config.retention = Retention { five_minutes: ACCEPT_LATE, raw: ACCEPT_LATE, days: ACCEPT_LATE };
+    config.retention = Retention { five_minutes: ACCEPT_LATE, raw: ACCEPT_LATE, days: ACCEPT_LATE }.into();
     config.settle = Duration::from_millis(100);
     config.compact_after = ACCEPT_LATE;
 }

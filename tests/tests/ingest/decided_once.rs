@@ -123,10 +123,27 @@ async fn a_spool_is_delivered_under_the_limit_with_which_it_was_filled() {
     commit(&cluster, &clock).await;
     advance(&clock, 8 * DAY);
     assert_eq!(send(&cluster, 0, &spooled).await, Ok((50, 50)), "commits cover it");
-    assert_eq!(send(&cluster, 0, &forgotten).await, Err(RefusalReason::BadSealTime));
+    assert_eq!(send(&cluster, 0, &forgotten).await, Ok((50, 0)), "its edge has acknowledged it");
     let too_late = blocks(4, clock.now().minus(10 * DAY), clock.now());
     assert_eq!(send(&cluster, 0, &too_late).await, Ok((0, 0)), "the new limit");
-    assert_eq!(views(&cluster).await, 100);
+    assert_eq!(views(&cluster).await, 150);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn acknowledged_events_count_once_after_an_outage_of_any_length_that_the_store_keeps() {
+    let clock = noon();
+    let cluster = start(2, &clock, |node| node.backup_flush = Duration::from_secs(2)).await;
+    let friday = clock.now().minus(5 * DAY);
+    let spooled = blocks(1, friday, friday);
+    assert_eq!(send(&cluster, 0, &spooled).await, Ok((50, 0)));
+    assert_eq!(send(&cluster, 1, &spooled).await, Ok((50, 50)));
+    commit(&cluster, &clock).await;
+    advance(&clock, 9 * DAY);
+    assert_eq!(send(&cluster, 1, &spooled).await, Ok((50, 50)));
+    assert_eq!(views(&cluster).await, 50);
+
+    let expired = clock.now().minus(731 * DAY);
+    assert_eq!(send(&cluster, 0, &blocks(2, expired, expired)).await, Err(RefusalReason::BadSealTime));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -273,7 +290,7 @@ async fn late_events_of_more_compacted_days_than_a_node_caches_are_committed_onc
     let clock = noon();
     let mut cluster = start(1, &clock, |node| {
         node.times.accept_late = 100 * DAY;
-        node.retention.raw = 100 * DAY;
+        node.retention.raw = Some(100 * DAY);
         node.compact_after = Duration::ZERO;
     })
     .await;

@@ -79,9 +79,11 @@ async fn send(http: &Http, events: usize, time: EventTime) {
     assert_eq!((status, &reply["accepted"]), (200, &json!(events)), "{reply}");
 }
 
-/// Returns the views of a complete answer.
+/// Returns the views of a complete answer, which ends before the backups.
 async fn views(http: &Http) -> Value {
-    http.rows(json!({ "site": "example.com", "from": "-5d", "measures": ["views"] })).await[0][0].clone()
+    http.rows(json!({ "site": "example.com", "from": "-5d", "to": "-30h", "measures": ["views"] })).await[0]
+        [0]
+    .clone()
 }
 
 /// Makes the only backup a day older.
@@ -124,6 +126,8 @@ async fn a_node_goes_back_to_yesterday_and_forward_again() {
     let (node, http) =
         setup.start(&["--store", &setup.path("yesterday"), "--data", &setup.path("empty")]).await;
     assert_eq!(views(&http).await, 100);
+    let today = http.query(json!({ "site": "example.com" })).await;
+    assert!(today["facts"]["missing"].to_string().contains("a backup was restored"), "{today}");
     node.kill().await;
 
     // With its old folder, it misses none of the records that it knew. Its journal may still have the later events.

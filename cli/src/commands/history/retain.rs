@@ -28,24 +28,11 @@ pub(crate) struct RetainOptions {
     pub(crate) retention: RetentionSettings,
 }
 
-impl RetainOptions {
-    /// Returns the retention of the store, except for given periods.
-    fn retention(&self, stored: Retention) -> Retention {
-        let given = self.retention.retention();
-        let choose = |name: &str, given, stored| if self.tool.given.contains(name) { given } else { stored };
-        Retention {
-            five_minutes: choose("keep_five_minutes", given.five_minutes, stored.five_minutes),
-            raw: choose("keep_raw", given.raw, stored.raw),
-            days: choose("keep_days", given.days, stored.days),
-        }
-    }
-}
-
 pub(crate) async fn run(options: &RetainOptions) -> anyhow::Result<()> {
     let mut maintenance = options.tool.open().await?;
     // Without recorded rules, the nodes may keep more than the defaults.
     let stored = maintenance.recorded.as_ref().map_or(Retention::FOREVER, |recorded| recorded.retention);
-    let retention = options.retention(stored);
+    let retention = options.retention.retention().or(stored);
     maintenance.rules.retention = retention;
     let now = SystemClock.now();
     let history = maintenance.catalog.current();

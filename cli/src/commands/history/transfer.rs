@@ -19,7 +19,6 @@ use tidemark_history::transfer::{RetryingStore, Volume};
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::Content;
-use tidemark_model::owner::change::is_invited;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
 
@@ -149,28 +148,30 @@ pub(crate) async fn restore(options: &RestoreOptions) -> anyhow::Result<()> {
     }
     let location = options.store.location();
     let store = Store::open(&location)?;
-    let volume = backups.restore(time, &retrying(store.clone())?).await?;
+    let volume = backups.restore(time, &retrying(store.clone())?, SystemClock.now()).await?;
     output::print(&format!("restored backup {time} to {location}: {}\n", describe(volume)))?;
-    for record in &settings::read(&store).await?.version.records {
-        if let Some(line) = describe_restored(record, SystemClock.now()) {
-            output::print(&format!("{}\n", one_line(&line, " ")))?;
-        }
+    let records = settings::read(&store).await?.version.records;
+    for line in records.iter().filter_map(describe_restored) {
+        output::print(&format!("{}\n", one_line(&line, " ")))?;
     }
-    Ok(output::print("Start all nodes with this location as --store.\n")?)
+    output::print("Start all nodes with this location as --store.\n")?;
+    if records.iter().any(|record| record.is_suspended) {
+        output::print(
+            "Then sign in with a link of `tidemark owner`, and resume in Settings what should work again.\n",
+        )?;
+    }
+    Ok(())
 }
 
-/// Describes a record that an owner may have deleted since the backup, and should look at.
-fn describe_restored(record: &v1::OwnerRecord, now: EventTime) -> Option<String> {
+/// Describes a record that an owner should look at.
+fn describe_restored(record: &v1::OwnerRecord) -> Option<String> {
     let sites = record.sites.join(", ");
     Some(match record.content.as_ref()? {
-        Content::Person(person) => {
-            let name = if person.name.is_empty() { "a first owner" } else { &person.name };
-            let link = if is_invited(person, now) { ", with a link that has not been used" } else { "" };
-            format!("has access again: {name}, {} of {sites}{link}", person.role)
-        }
-        Content::Token(token) => format!("works again: the token {} of {sites}", token.name),
+        Content::Person(person) if person.name.is_empty() => return None,
+        Content::Person(person) => format!("suspended: {}, {} of {sites}", person.name, person.role),
+        Content::Token(token) => format!("suspended: the token {} of {sites}", token.name),
         Content::Mail(mail) => {
-            format!("is sent again: the {} mail of {sites} to {}", mail.interval, mail.to.join(", "))
+            format!("suspended: the {} mail of {sites} to {}", mail.interval, mail.to.join(", "))
         }
         Content::Removal(_) => {
             format!("stays hidden, and is not erased until an owner removes it again: {sites}")

@@ -201,6 +201,7 @@ pub fn invite_owner(version: &mut v1::OwnerSettings, id: &str, hash: &str, now: 
         author: "the command line".to_owned(),
         created_ms: now.as_unix_ms(),
         content: Some(Content::Person(person)),
+        is_suspended: false,
     });
 }
 
@@ -278,10 +279,32 @@ pub fn end_erasure(version: &mut v1::OwnerSettings, site: &str, now: EventTime) 
     });
 }
 
-/// Stops the clocks of all removed sites. A backup may be restored just to get one of them back.
-pub fn suspend_erasures(version: &mut v1::OwnerSettings) {
-    for (_, removal) in removals(version) {
-        removal.erase_at_ms = None;
-        removal.is_erasing = false;
+/// Suspends what a restore must not bring back by itself.
+///
+/// People, tokens and mails may have been removed since the backup, and links may have been used. The clocks of removed sites stop, because a
+/// backup may be restored just to get one of them back.
+pub fn suspend(version: &mut v1::OwnerSettings) {
+    for record in &mut version.records {
+        match &mut record.content {
+            Some(Content::Person(person)) => {
+                person.invitation_hash.clear();
+                record.is_suspended = true;
+            }
+            Some(Content::Token(_) | Content::Mail(_)) => record.is_suspended = true,
+            Some(Content::Removal(removal)) => (removal.erase_at_ms, removal.is_erasing) = (None, false),
+            Some(Content::Site(_) | Content::Correction(_)) | None => {}
+        }
     }
+}
+
+/// Lets a suspended record work as it did before the restore.
+///
+/// # Errors
+/// See [`Refusal`].
+pub fn resume(version: &mut v1::OwnerSettings, author: &Author, id: &str) -> Result<(), Refusal> {
+    let is_owned = |record: &v1::OwnerRecord| record.id == id && author.check(version, &record.sites).is_ok();
+    let unknown = || Refusal::Conflict("none of your sites has a record with this id".to_owned());
+    let position = version.records.iter().position(is_owned).ok_or_else(unknown)?;
+    version.records[position].is_suspended = false;
+    Ok(())
 }

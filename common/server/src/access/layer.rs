@@ -2,6 +2,7 @@
 
 use crate::access::caller::{Caller, Forbidden, Grant};
 use crate::access::keyring::{Keyring, TokenRejection};
+use crate::access::local::is_local;
 use crate::access::metrics::AccessMetrics;
 use crate::access::sessions::{SessionRejection, Sessions};
 use crate::access::{Requirement, revocable_body};
@@ -25,7 +26,11 @@ use tonic::{Code, Status};
 
 /// Access control of a process.
 #[derive(Clone)]
-pub struct Access(Option<Arc<Guard>>);
+pub struct Access {
+    guard: Option<Arc<Guard>>,
+    /// Without a guard, requests that come from another machine are refused.
+    is_local: bool,
+}
 
 #[derive(Clone)]
 struct Guard {
@@ -39,13 +44,16 @@ struct Guard {
 
 impl fmt::Debug for Access {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.is_some() { "Access(tokens)" } else { "Access(open)" })
+        f.write_str(if self.guard.is_some() { "Access(tokens)" } else { "Access(open)" })
     }
 }
 
 impl Access {
     /// No access control: every caller is permitted.
-    pub const OPEN: Self = Self(None);
+    pub const OPEN: Self = Self { guard: None, is_local: false };
+
+    /// For a port on loopback without tokens: every caller on this machine is permitted, but nobody behind a proxy.
+    pub const LOCAL: Self = Self { guard: None, is_local: true };
 
     /// Requires a token of `keyring`. Members are recognised by TLS or by `secret`.
     pub fn with_tokens(
@@ -54,13 +62,17 @@ impl Access {
         metrics: AccessMetrics,
         secret: Option<String>,
     ) -> Self {
-        Self(Some(Arc::new(Guard { keyring, clock, metrics, secret, sessions: None })))
+        Self {
+            guard: Some(Arc::new(Guard { keyring, clock, metrics, secret, sessions: None })),
+            ..Self::OPEN
+        }
     }
 
     /// Also accepts the sessions of people, for requests without a token. Open access stays open.
     #[must_use]
     pub fn with_sessions(&self, sessions: Arc<dyn Sessions>) -> Self {
-        Self(self.0.as_deref().map(|guard| Arc::new(Guard { sessions: Some(sessions), ..guard.clone() })))
+        let with_sessions = |guard: &Guard| Arc::new(Guard { sessions: Some(sessions), ..guard.clone() });
+        Self { guard: self.guard.as_deref().map(with_sessions), ..*self }
     }
 
     /// Returns the permissions of a token that is not in the header `authorization`.
@@ -68,32 +80,32 @@ impl Access {
     /// # Errors
     /// If the token is rejected. Open access knows no token.
     pub fn check_token(&self, token: &str) -> Result<Arc<Grant>, TokenRejection> {
-        let guard = self.0.as_ref().ok_or(TokenRejection::Unknown)?;
+        let guard = self.guard.as_ref().ok_or(TokenRejection::Unknown)?;
         guard.keyring.check(token, guard.clock.now())
     }
 
     /// Accepts the people and tokens of these settings, in place of those of the last ones.
     pub fn follow(&self, settings: &Settings) {
-        if let Some(guard) = &self.0 {
+        if let Some(guard) = &self.guard {
             guard.keyring.replace_stored(settings);
         }
     }
 
     /// Returns the valid tokens of the file.
     pub fn file_grants(&self) -> Vec<Arc<Grant>> {
-        self.0.iter().flat_map(|guard| guard.keyring.file_grants()).collect()
+        self.guard.iter().flat_map(|guard| guard.keyring.file_grants()).collect()
     }
 
     /// Counts a token that a handler rejected.
     pub fn rejected(&self, rejection: TokenRejection) {
-        if let Some(guard) = &self.0 {
+        if let Some(guard) = &self.guard {
             guard.metrics.access_refused.with([rejection.label()]).inc();
         }
     }
 
     /// Returns true if every caller is permitted.
     pub fn is_open(&self) -> bool {
-        self.0.is_none()
+        self.guard.is_none()
     }
 
     /// Checks a permission before each request of `router`, adds the [`Caller`] to its extensions, and ends the reply with the caller's token.
@@ -108,9 +120,15 @@ impl Access {
     /// Returns the caller that shows a token for one question, on a path that is open.
     ///
     /// # Errors
-    /// If the process has tokens, and this one is not valid for the question.
-    pub fn caller_for(&self, token: &str, question: &str) -> Result<Caller, TokenRejection> {
-        let Some(guard) = &self.0 else { return Ok(Caller::Anyone) };
+    /// If the process has tokens, and this one is not valid for the question. Or if it has none, and the request is not for it to answer.
+    pub fn caller_for(&self, request: &Parts, token: &str, question: &str) -> Result<Caller, TokenRejection> {
+        let Some(guard) = &self.guard else {
+            return if self.is_closed_to(request) {
+                Err(TokenRejection::Missing)
+            } else {
+                Ok(Caller::Anyone)
+            };
+        };
         let grant = guard.keyring.check_for(token, question, guard.clock.now());
         if let Err(rejection) = &grant {
             guard.metrics.access_refused.with([rejection.label()]).inc();
@@ -118,9 +136,13 @@ impl Access {
         grant.map(Caller::Token)
     }
 
+    fn is_closed_to(&self, request: &Parts) -> bool {
+        self.is_local && !is_local(request.version, &request.uri, &request.headers)
+    }
+
     /// Counts a request that a handler refused.
     pub fn refused(&self, forbidden: Forbidden) {
-        if let Some(guard) = &self.0 {
+        if let Some(guard) = &self.guard {
             guard.metrics.access_refused.with([forbidden.label()]).inc();
         }
     }
@@ -154,7 +176,7 @@ fn bearer(headers: &HeaderMap) -> Option<&str> {
 
 async fn guard(
     State((access, need)): State<(Access, Requirement)>,
-    mut request: Request,
+    request: Request,
     next: Next,
 ) -> Response {
     // The coordinator has authenticated a shared link. Its limits hold whatever other credentials the request has, and without tokens too.
@@ -164,11 +186,14 @@ async fn guard(
             Err(forbidden) => Denial::of(forbidden).answer(request.headers()),
         };
     }
-    let Some(guard) = access.0 else {
-        request.extensions_mut().insert(Caller::Anyone);
-        return next.run(request).await;
-    };
     let (mut head, body) = request.into_parts();
+    if access.is_closed_to(&head) {
+        return Denial::NotLocal.answer(&head.headers);
+    }
+    let Some(guard) = access.guard else {
+        head.extensions.insert(Caller::Anyone);
+        return next.run(Request::from_parts(head, body)).await;
+    };
     let mut has_session = false;
     let caller = match (guard.caller(&head), &guard.sessions) {
         (Err(TokenRejection::Missing), Some(sessions)) => {
@@ -211,6 +236,7 @@ enum Denial {
     OtherOrigin,
     NoGroup,
     NoMember,
+    NotLocal,
 }
 
 impl From<SessionRejection> for Denial {
@@ -236,7 +262,7 @@ impl Denial {
             Self::SessionEnded => "ended_session",
             Self::OtherOrigin => "other_origin",
             Self::NoGroup => "no_group",
-            Self::NoMember => "no_member",
+            Self::NoMember | Self::NotLocal => "no_member",
         }
     }
 
@@ -258,6 +284,11 @@ impl Denial {
             Self::OtherOrigin => "pages of other origins cannot use the session: send a token".to_owned(),
             Self::NoGroup => "none of your groups sees a site: ask for access".to_owned(),
             Self::NoMember => "only members of the cluster may call this".to_owned(),
+            Self::NotLocal => {
+                "without tokens, this server answers only its own machine, at localhost or 127.0.0.1: start it with --tokens, or run \
+                 `tidemark serve`"
+                    .to_owned()
+            }
         }
     }
 
@@ -265,7 +296,9 @@ impl Denial {
         let code = match self {
             Self::Unknown(TokenRejection::Unconfirmed) => Code::Unavailable,
             Self::Unknown(_) | Self::SessionEnded => Code::Unauthenticated,
-            Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember => Code::PermissionDenied,
+            Self::Forbidden(_) | Self::OtherOrigin | Self::NoGroup | Self::NoMember | Self::NotLocal => {
+                Code::PermissionDenied
+            }
         };
         let (status, error) = match self {
             Self::Forbidden(forbidden) => (Status::from(*forbidden), ApiError::from(*forbidden)),

@@ -12,6 +12,7 @@
 pub mod caller;
 pub mod keyring;
 pub mod layer;
+mod local;
 pub mod metrics;
 mod requirement;
 mod revocable_body;

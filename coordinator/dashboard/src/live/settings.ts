@@ -12,8 +12,16 @@ interface Contents {
   removal: { eraseAt: string | null; isErased: boolean };
   person: { name: string; role: Role; hasJoined: boolean; invitedUntil: string | null };
   token: { name: string };
-  mail: { interval: string; to: string[] };
+  mail: { interval: string; to: string[]; failures: MailFailure[] | null };
   correction: { summary: string; reason: string; hidden: (HiddenEvents & { amount: number | null }) | null };
+}
+
+/** Receiver who lacks the last mail. */
+export interface MailFailure {
+  to: string;
+  time: string;
+  error: string;
+  isRetried: boolean;
 }
 
 export type RecordKind = keyof Contents;
@@ -27,6 +35,7 @@ export type OwnerRecord<Kind extends RecordKind = RecordKind> = Contents[Kind] &
   created: string;
   canChange: boolean;
   isCaller: boolean;
+  isSuspended: boolean;
 };
 
 /** Value of a file or a flag. */
@@ -112,6 +121,10 @@ export function postRecord<List extends keyof NewRecords>(list: List, record: Ne
 
 export function deleteRecord(id: string): Promise<void> {
   return request("DELETE", `settings?${new URLSearchParams({ id })}`, null);
+}
+
+export function resumeRecord(id: string): Promise<void> {
+  return request("POST", `settings/resumptions?${new URLSearchParams({ id })}`, null);
 }
 
 /** Effect of a correction. Only that of an order has more than its events. */

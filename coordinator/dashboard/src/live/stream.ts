@@ -50,6 +50,8 @@ export class LiveQueries {
     private readonly onState: (state: StreamState) => void,
   ) {
     document.addEventListener("visibilitychange", this.onVisibility);
+    // A tab that opens in the background gets no event.
+    this.onVisibility();
     // A page that returns from the back/forward cache then resumes at once, and shows no outage.
     addEventListener("pagehide", this.pause);
   }

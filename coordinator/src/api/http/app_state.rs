@@ -35,7 +35,8 @@ pub(crate) struct AppState {
     pub(crate) refused: Arc<RefusedEventService>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) shared_links: Arc<SharedLinks>,
-    pub(crate) node: Option<NodeId>,
+    pub(crate) member: Option<NodeId>,
+    pub(crate) duties: Vec<String>,
     pub(crate) fixed_settings: Vec<FixedSetting>,
     pub(crate) file_permits: Budget,
     /// Limits the concurrent requests of shared links, including those whose body has not arrived.

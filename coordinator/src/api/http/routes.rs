@@ -200,5 +200,15 @@ fn process() -> Routes<Arc<AppState>> {
                 .reply(503, &[Json(replies::READINESS)]),
             super::readyz,
         )
+        .route(
+            Route::get(
+                "/duties/{name}",
+                Requirement::Member,
+                "Ask if the coordinator is set up for an alert",
+            )
+            .reply(204, &[])
+            .reply(404, &[]),
+            super::has_duty,
+        )
         .with_standard_routes("Tidemark coordinator", super::metrics, "ok")
 }

@@ -9,15 +9,18 @@ use super::params::Pairs;
 use super::site_records::{BODY_TIMEOUT, check_known, permitted_site, random_bytes, short_line};
 use super::{AppState, read_body_within};
 use crate::api::extension::{FixedKind, FixedSetting};
-use crate::cluster::notes::exchange_links;
+use crate::cluster::notes::{exchange_deliveries, exchange_links};
 use crate::cluster::settings;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::{Extension, Json};
+use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::time::Duration;
 use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical;
 use tidemark_model::owner::change::{self, Author, Refusal};
 use tidemark_model::owner::{self, Content, Role, includes, only_site};
@@ -29,9 +32,11 @@ use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
 use tidemark_server::routes::Shape::{Integer, List, Object, Text};
 use tidemark_server::routes::{self, Field, Route, Routes, Shape};
+use tokio::time::timeout;
 use tonic::Code;
 
 const MAX_BODY_BYTES: usize = 32 << 10;
+const FAILURES_WITHIN: Duration = Duration::from_secs(2);
 
 const LISTING: Shape = Object(
     "Settings",
@@ -39,7 +44,7 @@ const LISTING: Shape = Object(
         Field::required("editorOf", Shape::TEXTS).about("Sites of the caller, or `*`."),
         Field::required("ownerOf", Shape::TEXTS),
         Field::required("records", List(&Shape::ANY_OBJECT))
-            .about("Each has `id`, `kind`, `sites`, `author` and `created`."),
+            .about("Each has `id`, `kind`, `sites`, `author`, `created` and `isSuspended`. A mail has its `failures`."),
         Field::required("fixed", List(&Shape::ANY_OBJECT)).about("Values of files and flags."),
     ],
 );
@@ -83,18 +88,26 @@ impl Draft {
 }
 
 pub(super) fn routes() -> Routes<Arc<AppState>> {
-    let [listing, deleting] = [
+    let [listing, deleting, resuming] = [
         Route::get("/v1/settings", Requirement::QUERY, "List the sites, or all settings of one")
             .parameters(&[Field::SITE.or_absent()])
             .reply(200, &[routes::Content::Json(LISTING)]),
         Route::delete("/v1/settings", Requirement::OWNER, "Delete a record, which undoes it")
             .parameters(&[Field::required("id", Text)])
             .reply(204, &[]),
+        Route::post(
+            "/v1/settings/resumptions",
+            Requirement::OWNER,
+            "Resume a record that a restore has suspended",
+        )
+        .parameters(&[Field::required("id", Text)])
+        .reply(204, &[]),
     ]
     .map(|route| route.manual("owners.md#over-http").asks_nodes());
     Routes::default()
         .route(listing, list)
         .route(deleting, delete)
+        .route(resuming, resume)
         .merge(declare::<records::NewSite>("/v1/settings/sites", "Add a site, or change it"))
         .merge(declare::<records::NewRemoval>("/v1/settings/removals", "Remove a site"))
         .merge(declare::<records::NewPerson>("/v1/settings/people", "Invite a person"))
@@ -134,6 +147,7 @@ async fn list(
     let owns_site = concerns_site(&owned);
 
     let mut records = Vec::new();
+    let mut mails = Vec::new();
     for record in &followed.settings.version.records {
         let exists = !followed.settings.is_removed(only_site(record));
         let is_shown = match &record.content {
@@ -153,8 +167,16 @@ async fn list(
                 .collect();
             json["canChange"] = record.sites.iter().all(|site| includes(&owned, site)).into();
             json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
+            if let Some(Content::Mail(_)) = record.content {
+                mails.push((records.len(), owner::alert_name(record)));
+            }
             records.push(json);
         }
+    }
+    for (at, failures) in
+        join_all(mails.iter().map(async |(at, alert)| (*at, failures(&app, alert).await))).await
+    {
+        records[at]["failures"] = failures;
     }
 
     let tokens = if owns_site { app.access.file_grants() } else { Vec::new() };
@@ -171,6 +193,19 @@ async fn list(
     });
     fixed.sort_unstable();
     Ok(Json(json!({ "editorOf": edited, "ownerOf": owned, "records": records, "fixed": fixed })))
+}
+
+/// Returns the receivers that lack the last mail of an alert; `null` if the store does not tell at once.
+async fn failures(app: &AppState, alert: &str) -> Value {
+    let Ok(Ok(stored)) = timeout(FAILURES_WITHIN, exchange_deliveries(&app.peers, alert, None)).await else {
+        return Value::Null;
+    };
+    let failed = stored.deliveries.into_iter().filter(|delivery| !delivery.error.is_empty());
+    let to_json = |v1::Delivery { receiver, at_ms, error, is_pending }| {
+        let time = EventTime::from_unix_ms(at_ms).to_string();
+        json!({ "to": receiver, "time": time, "error": error, "isRetried": is_pending })
+    };
+    failed.map(to_json).collect()
 }
 
 async fn post<R: RecordRequest>(
@@ -191,7 +226,7 @@ async fn post<R: RecordRequest>(
         sites,
         content,
         created_ms: app.queries.now().as_unix_ms(),
-        author: String::new(),
+        ..v1::OwnerRecord::default()
     };
     settings::change(&app.peers, attempt, |version| {
         change::put(version, &author, record.clone()).map_err(refused)
@@ -202,16 +237,32 @@ async fn post<R: RecordRequest>(
     Ok(Json(reply))
 }
 
+fn record_id(uri: &Uri) -> Result<String, ApiError> {
+    match &Vec::from_iter(Pairs::of(uri)?)[..] {
+        [(name, id)] if name == "id" => Ok(id.clone()),
+        _ => Err(ApiError::invalid_field("id", "is needed once, and alone: give the id of a record")),
+    }
+}
+
+async fn resume(
+    State(app): State<Arc<AppState>>,
+    Extension(caller): Extension<Caller>,
+    uri: Uri,
+) -> Result<StatusCode, ApiError> {
+    let (author, id) = (author(&caller)?, record_id(&uri)?);
+    let resume = |version: &mut _| change::resume(version, &author, &id).map_err(refused);
+    settings::change(&app.peers, app.queries.unique_name(), resume).await?;
+    tracing::info!(id, by = author.holder, "resumed a setting");
+    Ok(StatusCode::NO_CONTENT)
+}
+
 async fn delete(
     State(app): State<Arc<AppState>>,
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Result<StatusCode, ApiError> {
     let author = author(&caller)?;
-    let id = match &Vec::from_iter(Pairs::of(&uri)?)[..] {
-        [(name, id)] if name == "id" => id.clone(),
-        _ => return Err(ApiError::invalid_field("id", "is needed once, and alone: give the id of a record")),
-    };
+    let id = record_id(&uri)?;
     let known = Arc::clone(&app.queries.followed().settings);
     let mut links = Vec::new();
     let record = known

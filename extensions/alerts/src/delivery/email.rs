@@ -6,11 +6,13 @@ use crate::delivery::message::AlertMessage;
 use lettre::address::Envelope;
 use lettre::message::header::ContentType;
 use lettre::message::{Mailbox, MultiPart};
+use lettre::transport::smtp::extension::ClientId;
 use lettre::{Address, AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use reqwest::Url;
 use std::time::{Duration, SystemTime};
 
 const MAX_RECEIVERS: usize = 20;
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
 
 /// Sends mails to one receiver of an alert. Servers refuse a whole mail because of one address that they do not know, so each receiver gets
 /// a mail of its own.
@@ -24,20 +26,17 @@ pub(crate) struct EmailSender {
 
 impl EmailSender {
     /// Returns a sender for each receiver. Each mail opens a connection and closes it.
-    pub(crate) fn for_each_receiver(
-        email: &EmailDestination,
-        timeout: Duration,
-    ) -> Result<Vec<Self>, String> {
+    pub(crate) fn for_each_receiver(email: &EmailDestination) -> Result<Vec<Self>, String> {
         let address = |field: &str, text: &str| {
-            let parsed = text.parse::<Mailbox>();
-            parsed.map_err(|_| format!("{field} has {text:?}: give an address like editors@example.com"))
+            mailbox(text)
+                .ok_or_else(|| format!("{field} has {text:?}: give an address like editors@example.com"))
         };
         if email.to.is_empty() || email.to.len() > MAX_RECEIVERS {
             return Err(format!("email has {} addresses: give 1 to {MAX_RECEIVERS}", email.to.len()));
         }
         let to = email.to.iter().map(|text| address("email", text)).collect::<Result<Vec<_>, _>>()?;
         let from = address("email_from", &email.from)?;
-        let transport = transport(&email.smtp, timeout)?;
+        let transport = transport(&email.smtp, &from.email)?;
         let sender = |receiver: &Mailbox| Self {
             transport: transport.clone(),
             from: from.clone(),
@@ -72,11 +71,19 @@ impl EmailSender {
     }
 }
 
+/// Parses an address, and writes its domain in ASCII: many servers accept no other.
+pub(crate) fn mailbox(text: &str) -> Option<Mailbox> {
+    let Mailbox { name, email } = text.parse().ok()?;
+    let domain =
+        url::Host::parse(email.domain()).map_or_else(|_| email.domain().to_owned(), |host| host.to_string());
+    Some(Mailbox::new(name, Address::new(email.user(), domain).ok()?))
+}
+
 fn failed(error: &dyn std::error::Error, is_final: bool) -> SendError {
     SendError { message: error.to_string(), is_final }
 }
 
-fn transport(Secret(url): &Secret, timeout: Duration) -> Result<AsyncSmtpTransport<Tokio1Executor>, String> {
+fn transport(Secret(url): &Secret, from: &Address) -> Result<AsyncSmtpTransport<Tokio1Executor>, String> {
     let malformed =
         || "smtp is not a mail server: give a URL like smtps://user:password@mail.example.com".to_owned();
     let parsed = Url::parse(url).ok().filter(|url| url.has_host()).ok_or_else(malformed)?;
@@ -90,8 +97,12 @@ fn transport(Secret(url): &Secret, timeout: Duration) -> Result<AsyncSmtpTranspo
             "smtp would send its password unencrypted: give smtps://, or add ?tls=required".to_owned()
         );
     }
-    let builder = AsyncSmtpTransport::<Tokio1Executor>::from_url(url).map_err(|_| malformed())?;
-    Ok(builder.timeout(Some(timeout)).build())
+    let mut builder = AsyncSmtpTransport::<Tokio1Executor>::from_url(url).map_err(|_| malformed())?;
+    // Strict servers refuse a greeting without a full domain name, and a machine's own name rarely is one. The path of the URL can give another.
+    if parsed.path().len() <= 1 {
+        builder = builder.hello_name(ClientId::Domain(from.domain().to_owned()));
+    }
+    Ok(builder.timeout(Some(CONNECT_WITHIN)).build())
 }
 
 #[cfg(test)]
@@ -101,7 +112,7 @@ mod tests {
     fn error(smtp: &str, from: &str, to: &[&str]) -> String {
         let to = to.iter().map(|&to| to.to_owned()).collect();
         let email = EmailDestination { smtp: Secret(smtp.to_owned()), from: from.to_owned(), to };
-        EmailSender::for_each_receiver(&email, Duration::from_secs(1)).err().unwrap_or_default()
+        EmailSender::for_each_receiver(&email).err().unwrap_or_default()
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Delivery of messages.
 //!
-//! Messages to one destination keep their order. A message that cannot be delivered within some minutes is dropped, logged and counted.
+//! Messages to one destination keep their order. A mail is repeated for a day, and a request for some minutes. Then the message is dropped,
+//! logged and counted.
 
 pub(crate) mod email;
 pub(crate) mod message;
@@ -8,7 +9,7 @@ pub(crate) mod message;
 use crate::config::{AlertConfig, AlertError, Destination, Secret};
 use crate::metrics::{AlertMetrics, DELIVERED, UNDELIVERED};
 use email::EmailSender;
-use futures::future::join_all;
+use futures::future::{join_all, ready};
 use message::AlertMessage;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
@@ -23,13 +24,22 @@ use tokio_util::sync::CancellationToken;
 
 /// Messages that wait for a destination. Further ones are dropped.
 const MAX_WAITING: usize = 32;
-/// Time limit of an attempt.
+/// Time limit of a request, and of a test.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Attempts of a message. The last one is about four minutes after the first.
-const MAX_ATTEMPTS: u32 = 9;
+/// The last attempt is about four minutes after the first.
+const OF_REQUESTS: Patience =
+    Patience { timeout: TIMEOUT, attempts: 9, longest_pause: Duration::from_mins(2) };
+/// The last attempt is about a day after the first. The time limit is that of RFC 5321: a sender that gives up sooner makes copies.
+const OF_MAILS: Patience =
+    Patience { timeout: Duration::from_mins(10), attempts: 300, longest_pause: Duration::from_mins(5) };
 /// Attempts at the same time for the mailboxes of a destination. Some mail servers accept only three connections of a sender.
 const MAX_CONNECTIONS: usize = 2;
-const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_secs(120) };
+
+struct Patience {
+    timeout: Duration,
+    attempts: u32,
+    longest_pause: Duration,
+}
 
 /// Failed attempt. The text has no URL, because URLs of webhooks are secret.
 #[derive(Debug)]
@@ -40,6 +50,7 @@ pub(crate) struct SendError {
 }
 
 /// Permits of the queues that send to one server.
+#[derive(Clone)]
 pub(crate) struct Connections(Arc<Semaphore>);
 
 impl Default for Connections {
@@ -62,28 +73,16 @@ enum Sender {
 }
 
 impl DeliveryQueue {
-    /// Starts the delivery to a destination. It ends with `shutdown`, or when the queues are dropped.
-    pub(crate) fn start(
-        alert: &AlertConfig,
-        destination: &Destination,
-        Connections(connections): &Connections,
-        metrics: &AlertMetrics,
-        shutdown: &CancellationToken,
-    ) -> Result<Vec<Self>, AlertError> {
-        let senders = Sender::all_of(destination).map_err(|message| alert.error(message))?;
-
-        let start = |sender| {
-            let (waiting, messages) = mpsc::channel(MAX_WAITING);
-            let delivery = Delivery {
-                alert: alert.name.clone(),
-                sender,
-                connections: Arc::clone(connections),
-                metrics: metrics.clone(),
-            };
-            tokio::spawn(shutdown.clone().run_until_cancelled_owned(delivery.run(messages)));
-            Self { alert: alert.name.clone(), waiting, metrics: metrics.clone() }
-        };
-        Ok(senders.into_iter().map(start).collect())
+    /// Starts to deliver messages. That ends with `shutdown`, or when the queue is dropped.
+    pub(crate) fn start(delivery: Delivery, shutdown: &CancellationToken) -> Self {
+        let (waiting, mut messages) = mpsc::channel::<Arc<AlertMessage>>(MAX_WAITING);
+        let queue = Self { alert: delivery.alert.clone(), waiting, metrics: delivery.metrics.clone() };
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
+            while let Some(message) = messages.recv().await {
+                _ = delivery.deliver(&message, |_| ready(())).await;
+            }
+        }));
+        queue
     }
 
     /// Adds a message, without waiting for its delivery.
@@ -95,43 +94,69 @@ impl DeliveryQueue {
     }
 }
 
-struct Delivery {
+/// Way to one receiver: a webhook, a channel or a mailbox.
+#[derive(Clone)]
+pub(crate) struct Delivery {
     alert: String,
-    sender: Sender,
+    /// Unique within the alert, and not secret.
+    pub(crate) receiver: String,
+    sender: Arc<Sender>,
     /// Shared by the mailboxes of a destination.
-    connections: Arc<Semaphore>,
+    connections: Connections,
     metrics: AlertMetrics,
 }
 
 impl Delivery {
-    async fn run(self, mut messages: mpsc::Receiver<Arc<AlertMessage>>) {
-        while let Some(message) = messages.recv().await {
-            let outcome = match self.deliver(&message).await {
-                Ok(()) => DELIVERED,
-                Err(error) => {
-                    let Self { alert, sender, .. } = &self;
-                    let id = &message.id;
-                    let error = error.message;
-                    tracing::warn!(alert, to = %sender, id, error, "cannot deliver a message: dropped");
-                    UNDELIVERED
-                }
-            };
-            self.metrics.alert_messages.with([outcome]).inc();
+    /// Returns the ways to all receivers of an alert. Its mails share the `connections`.
+    pub(crate) fn all_of(
+        alert: &AlertConfig,
+        connections: &Connections,
+        metrics: &AlertMetrics,
+    ) -> Result<Vec<Self>, AlertError> {
+        let mut all = Vec::new();
+        for (position, destination) in alert.destinations.iter().enumerate() {
+            for sender in Sender::all_of(destination).map_err(|message| alert.error(message))? {
+                let (receiver, connections) = match &sender {
+                    Sender::Email(email) => (email.receiver().to_string(), connections.clone()),
+                    other => (format!("{other} {position}"), Connections::default()),
+                };
+                let (alert, sender, metrics) = (alert.name.clone(), Arc::new(sender), metrics.clone());
+                all.push(Self { alert, receiver, sender, connections, metrics });
+            }
         }
+        Ok(all)
     }
 
-    async fn deliver(&self, message: &AlertMessage) -> Result<(), SendError> {
-        let Self { alert, sender, .. } = self;
+    /// Repeats a message until the receiver has it, or the attempts are used up. `on_delay` gets the error of the first attempt if others follow.
+    pub(crate) async fn deliver<F: Future<Output = ()>>(
+        &self,
+        message: &AlertMessage,
+        on_delay: impl Fn(String) -> F,
+    ) -> Result<(), String> {
+        let Self { alert, sender, connections: Connections(connections), metrics, .. } = self;
+        let patience = if matches!(**sender, Sender::Email(_)) { OF_MAILS } else { OF_REQUESTS };
+        let backoff = Backoff { first: Duration::from_secs(1), most: patience.longest_pause };
         let mut attempt = 1;
         loop {
-            match sender.attempt(message, &self.connections).await {
-                Err(error) if !error.is_final && attempt < MAX_ATTEMPTS => {
-                    tracing::info!(alert, to = %sender, attempt, error = error.message, "retrying a message");
+            match sender.attempt(message, connections, patience.timeout).await {
+                Ok(()) => {
+                    metrics.alert_messages.with([DELIVERED]).inc();
+                    return Ok(());
+                }
+                Err(SendError { message: error, is_final }) if is_final || attempt == patience.attempts => {
+                    tracing::warn!(alert, to = %sender, id = message.id, error, "cannot deliver a message: dropped");
+                    metrics.alert_messages.with([UNDELIVERED]).inc();
+                    return Err(error);
+                }
+                Err(SendError { message: error, .. }) => {
+                    tracing::info!(alert, to = %sender, attempt, error, "retrying a message");
+                    if attempt == 1 {
+                        on_delay(error).await;
+                    }
                     // Few senders share a destination, and these take turns. So they need no jitter.
-                    sleep(BACKOFF.delay(attempt, 1.0)).await;
+                    sleep(backoff.delay(attempt, 1.0)).await;
                     attempt += 1;
                 }
-                sent => return sent,
             }
         }
     }
@@ -151,7 +176,7 @@ pub(crate) async fn send_once(alert: &AlertConfig, message: &AlertMessage) -> Ve
         let connections = Semaphore::new(MAX_CONNECTIONS);
         let mut attempts = Vec::new();
         for sender in &senders {
-            attempts.push(sender.attempt(message, &connections));
+            attempts.push(sender.attempt(message, &connections, TIMEOUT));
         }
         for (sender, outcome) in senders.iter().zip(join_all(attempts).await) {
             results.push((sender.to_string(), outcome.err().map(|error| error.message)));
@@ -176,17 +201,22 @@ impl Sender {
             Destination::Webhook(url) => vec![Self::Webhook(client()?, http_url("webhook", url)?)],
             Destination::Slack(url) => vec![Self::Slack(client()?, http_url("slack", url)?)],
             Destination::Email(email) => {
-                EmailSender::for_each_receiver(email, TIMEOUT)?.into_iter().map(Self::Email).collect()
+                EmailSender::for_each_receiver(email)?.into_iter().map(Self::Email).collect()
             }
         })
     }
 
-    async fn attempt(&self, message: &AlertMessage, connections: &Semaphore) -> Result<(), SendError> {
+    async fn attempt(
+        &self,
+        message: &AlertMessage,
+        connections: &Semaphore,
+        limit: Duration,
+    ) -> Result<(), SendError> {
         // The semaphore is never closed.
         let _permit = connections.acquire().await;
-        let sent = timeout(TIMEOUT, self.send(message)).await;
+        let sent = timeout(limit, self.send(message)).await;
         sent.unwrap_or_else(|_| {
-            Err(SendError { message: format!("no reply within {TIMEOUT:?}"), is_final: false })
+            Err(SendError { message: format!("no reply within {limit:?}"), is_final: false })
         })
     }
 

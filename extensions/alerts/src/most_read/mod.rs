@@ -13,7 +13,8 @@ pub use question::MostReadQuestion;
 
 use axum::extract::State;
 use axum::http::header::{ACCESS_CONTROL_ALLOW_ORIGIN, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use cache::ListCache;
 use feed::FeedCache;
@@ -75,8 +76,8 @@ pub(crate) fn routes(api: &CoordinatorApi) -> Routes {
     Routes::default().route(route, serve).with_state(state)
 }
 
-async fn serve(State((api, caches)): State<(CoordinatorApi, Arc<Caches>)>, uri: Uri) -> Response {
-    let (question, caller) = match permitted_question(&api, &uri) {
+async fn serve(State((api, caches)): State<(CoordinatorApi, Arc<Caches>)>, request: Parts) -> Response {
+    let (question, caller) = match permitted_question(&api, &request) {
         Ok(permitted) => permitted,
         Err(error) => return for_all_origins(refusal(error)),
     };
@@ -101,15 +102,18 @@ async fn serve(State((api, caches)): State<(CoordinatorApi, Arc<Caches>)>, uri: 
     if matches!(caller, Caller::Anyone) { response } else { for_all_origins(response) }
 }
 
-fn permitted_question(api: &CoordinatorApi, uri: &Uri) -> Result<(MostReadQuestion, Caller), ApiError> {
+fn permitted_question(api: &CoordinatorApi, request: &Parts) -> Result<(MostReadQuestion, Caller), ApiError> {
     let (tokens, others): (Vec<_>, Vec<_>) =
-        Pairs::of(uri)?.into_iter().partition(|(name, _)| name == "token");
+        Pairs::of(&request.uri)?.into_iter().partition(|(name, _)| name == "token");
     let question = MostReadQuestion::parse(others)?;
     let token = tokens.first().map_or("", |(_, token)| token.as_str());
-    let caller = api.access().caller_for(token, &question.parameters()).map_err(|rejection| {
+    let caller = api.access().caller_for(request, token, &question.parameters()).map_err(|rejection| {
         let problem = match rejection {
             TokenRejection::Revoked => "the token was revoked",
             TokenRejection::Expired => "the token has expired",
+            TokenRejection::Missing if api.access().is_open() => {
+                "the coordinator needs --tokens to answer other machines"
+            }
             _ => "the address has no token for its parameters",
         };
         let message = format!("{problem}: make an address with `tidemark token most-read`");

@@ -78,8 +78,13 @@ impl ViewsReader {
         }
     }
 
+    /// Asks about the past. Hours that a restore has lost must not silence the alert for weeks: usual views are medians, which allow for them.
     async fn answer(&self, query: v1::Query) -> Result<v1::Answer, ReadError> {
-        complete(self.queries.answer(&query, &Caller::Member).await?)
+        let answer = self.queries.answer(&query, &Caller::Member).await?;
+        let lacks_only_lost = answer.facts.as_ref().is_some_and(|facts| {
+            !facts.missing.is_empty() && facts.missing.iter().all(|gap| gap.cause() == v1::Cause::NotKept)
+        });
+        if lacks_only_lost { Ok(answer) } else { complete(answer) }
     }
 
     /// Returns the views of the open bucket and of the one before.

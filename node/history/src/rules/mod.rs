@@ -6,8 +6,10 @@
 //!
 //! Invariant: agreed rules delete nothing that the rules of any of their nodes keep.
 
+mod absent;
 mod losses;
 
+pub use absent::kept_so_far;
 pub use losses::{Loss, LossKind, losses, losses_without_record};
 
 use crate::format::cold::OldEvents;

@@ -54,6 +54,7 @@ const IDENTITY_LIFETIME: Duration = Duration::from_secs(1);
 pub struct Store {
     backend: Backend,
     name: Arc<str>,
+    is_distant: bool,
     timeout: Duration,
     link: Link,
     pin: Arc<IdentityPin>,
@@ -120,6 +121,7 @@ impl Store {
         Self {
             backend,
             name: location.to_string().into(),
+            is_distant: location.is_distant(),
             timeout: TIMEOUT,
             link: Link::default(),
             pin: Arc::new(IdentityPin::new(lifetime)),
@@ -130,7 +132,14 @@ impl Store {
     pub fn of(inner: Arc<dyn ObjectStore>) -> Self {
         let name = inner.to_string().into();
         let pin = Arc::new(IdentityPin::new(IDENTITY_LIFETIME));
-        Self { backend: Backend::Open(inner), name, timeout: TIMEOUT, link: Link::default(), pin }
+        Self {
+            backend: Backend::Open(inner),
+            name,
+            is_distant: false,
+            timeout: TIMEOUT,
+            link: Link::default(),
+            pin,
+        }
     }
 
     /// Returns this store with an identity check at every call. Folders always have it, because a file system can be
@@ -260,7 +269,14 @@ impl Store {
             let bytes = asked.iter().map(|range| range.end - range.start).sum();
             let store = self.opened(Operation::Get, path)?;
             let request = async |path: Path| {
-                if asked.is_empty() { Ok(Vec::new()) } else { store.get_ranges(&path, &asked).await }
+                if asked.is_empty() {
+                    Ok(Vec::new())
+                } else if self.is_distant {
+                    // Callers have chosen their gaps, and reserved memory for them. The clients of clouds would add gaps of a megabyte.
+                    object_store::coalesce_ranges(&asked, |range| store.get_range(&path, range), 0).await
+                } else {
+                    store.get_ranges(&path, &asked).await
+                }
             };
             let parts = match self.call(Operation::Get, path, bytes, request).await {
                 Ok(parts) => parts,

@@ -7,7 +7,9 @@ use crate::store::retry::Retryable;
 use crate::store::{CreateOutcome, Store, StoreError, StoreIdentity};
 use bytes::Bytes;
 use futures::future::try_join_all;
+use std::ops::Range;
 use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::time::EventTime;
 
 /// Number of writers that create the same object at once. In a store without atomic creation several of them win, though
 /// not every time.
@@ -124,17 +126,22 @@ struct ClusterFacts {
     /// Newest format that the store may have; 0 if that is below 7. Tags 2 and 4 are reserved.
     #[prost(uint32, tag = "5")]
     format: u32,
+    /// Times between each restored backup and its restore, in milliseconds since the Unix epoch: a start, and then its end.
+    #[prost(int64, repeated, tag = "6")]
+    lost_ms: Vec<i64>,
 }
 
 /// Origin of a store.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreFacts {
     restore: u64,
+    /// Times whose events a restore may have lost.
+    pub lost: Vec<Range<EventTime>>,
 }
 
 impl StoreFacts {
     /// Returns a number that changes with each restore. Records that were known under another one may be gone on purpose.
-    pub const fn timeline(self, identity: StoreIdentity) -> StoreIdentity {
+    pub const fn timeline(&self, identity: StoreIdentity) -> StoreIdentity {
         if self.restore == 0 { identity } else { StoreIdentity::new(self.restore) }
     }
 }
@@ -182,7 +189,7 @@ impl Retryable for ClusterError {
 /// # Errors
 /// [`ClusterError::Shards`] if the store belongs to a cluster with another shard count.
 pub async fn join_cluster(store: &Store, shards: ShardCount) -> Result<(), ClusterError> {
-    let facts = ClusterFacts { shard_count: shards.get(), restore: 0, format: STORE_FORMAT };
+    let facts = ClusterFacts { shard_count: shards.get(), format: STORE_FORMAT, ..ClusterFacts::default() };
     let path = ObjectPath::Cluster.to_string();
     match store.create(&path, record::encode(RecordKind::Cluster, &facts)).await? {
         CreateOutcome::Created => Ok(()),
@@ -221,12 +228,23 @@ pub async fn stored_shards(store: &Store) -> Result<Option<ShardCount>, ClusterE
 /// If the facts of the store's cluster cannot be read.
 pub async fn store_facts(store: &Store) -> Result<StoreFacts, ClusterError> {
     let facts = decode_facts(&store.get(&ObjectPath::Cluster.to_string()).await?)?;
-    Ok(StoreFacts { restore: facts.restore })
+    let lost = facts
+        .lost_ms
+        .as_chunks()
+        .0
+        .iter()
+        .map(|&[from, to]| EventTime::from_unix_ms(from)..EventTime::from_unix_ms(to));
+    Ok(StoreFacts { restore: facts.restore, lost: lost.collect() })
 }
 
 /// Returns the object `cluster` for a restored store. `unique` is a random number that no other restore uses.
-pub(crate) fn mark_restored(bytes: &[u8], unique: u64) -> Result<Bytes, ClusterError> {
-    let facts = ClusterFacts { restore: unique.max(1), format: STORE_FORMAT, ..decode_facts(bytes)? };
+pub(crate) fn mark_restored(
+    bytes: &[u8],
+    unique: u64,
+    lost: &Range<EventTime>,
+) -> Result<Bytes, ClusterError> {
+    let mut facts = ClusterFacts { restore: unique.max(1), format: STORE_FORMAT, ..decode_facts(bytes)? };
+    facts.lost_ms.extend([lost.start, lost.end].map(EventTime::as_unix_ms));
     Ok(record::encode(RecordKind::Cluster, &facts))
 }
 

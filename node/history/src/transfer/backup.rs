@@ -27,10 +27,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
-use tidemark_model::owner::change::suspend_erasures;
+use tidemark_model::owner::change::suspend;
 use tidemark_proto::v1::{Goal, SharedLink};
 
 const OBJECTS: &str = "objects";
+/// Age up to which events are usually only in the journals, which no backup has.
+const UNCOMMITTED: Duration = Duration::from_mins(10);
 
 fn path_of(object: &StoredObject) -> String {
     format!("{OBJECTS}/{}.{:016x}", object.path, object.checksum)
@@ -242,15 +244,21 @@ impl Backups {
     }
 
     /// Makes an empty location the store as it was at a backup. The store keeps its identity, so that nodes accept it, and
-    /// imports send no line twice.
+    /// imports send no line twice. It records the time from the backup until `now` as lost.
     ///
     /// # Errors
     /// See [`TransferError`]. No node joins the location then.
-    pub async fn restore(&self, time: EventTime, target: &RetryingStore) -> Result<Volume, TransferError> {
+    pub async fn restore(
+        &self,
+        time: EventTime,
+        target: &RetryingStore,
+        now: EventTime,
+    ) -> Result<Volume, TransferError> {
         let Manifest { identity, objects } = self.manifest(time).await?;
         target.claim(&format!("incomplete restore of {identity} as of {time}")).await?;
         let present = sizes(target.content().await?);
         let cluster = &ObjectPath::Cluster.to_string();
+        let lost = &(time.minus(UNCOMMITTED)..now);
         let is_lacking = |object: &&StoredObject| {
             object.path == *cluster || present.get(&object.path) != Some(&object.size_bytes)
         };
@@ -258,15 +266,15 @@ impl Backups {
             (object.size_bytes, async move {
                 let mut bytes = self.0.get_checked(&path_of(object), object).await?;
                 if object.path == *cluster {
-                    bytes = mark_restored(&bytes, target.settings.seed).map_err(RetryError::Failed)?;
+                    bytes = mark_restored(&bytes, target.settings.seed, lost).map_err(RetryError::Failed)?;
                 }
                 target.put(&object.path, bytes).await
             })
         });
         run_all(copies).await?;
         date_rules(target, &objects).await?;
-        let suspend = || settings::change(&target.store, target.settings.seed, suspend_erasures);
-        retry(&target.policy(settings::FOLDER), pending(), suspend).await?;
+        let suspending = || settings::change(&target.store, target.settings.seed, suspend);
+        retry(&target.policy(settings::FOLDER), pending(), suspending).await?;
         target.set_identity(&identity.to_string()).await?;
         Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
     }
@@ -348,7 +356,7 @@ mod tests {
 
         let backups = Backups::at(location);
         let time = backups.take(&source, &FixedClock(modified)).await.unwrap().time;
-        backups.restore(time, &restored).await.unwrap();
+        backups.restore(time, &restored, time).await.unwrap();
         move_store(&RetryingStore::new(Store::of(objects), CatalogSettings::new(1)), &moved).await.unwrap();
         for copy in &stores[2..] {
             let copied: RulesMessage =

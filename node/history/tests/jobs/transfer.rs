@@ -84,7 +84,8 @@ async fn a_backup_is_complete_while_compaction_and_garbage_collection_run() {
         let slow_source = retrying(&Store::of(Arc::new(slow.clone())));
         let (report, ()) = tokio::join!(backups.take(&slow_source, &*world.clock), maintenance);
         let (_, restored) = empty();
-        backups.restore(report.unwrap().time, &retrying(&restored)).await.unwrap();
+        let time = report.unwrap().time;
+        backups.restore(time, &retrying(&restored), time).await.unwrap();
         assert_eq!(events_in(&world, &restored).await, 60, "after {delay_ms} ms");
         repeated += u32::from(snapshots.load(Ordering::SeqCst) > 1);
     }
@@ -115,7 +116,7 @@ async fn each_backup_restores_its_day_until_it_expires() {
 
     for (time, expected) in [(first.time, 60), (second.time, 100)] {
         let (_, restored) = empty();
-        backups.restore(time, &retrying(&restored)).await.unwrap();
+        backups.restore(time, &retrying(&restored), time).await.unwrap();
         assert_eq!(events_in(&world, &restored).await, expected);
         assert_eq!(restored.identity().await.unwrap(), Some(IDENTITY));
         assert!(exported(&restored, &destination, day()).await.unwrap().complete.contains(&flush));
@@ -144,12 +145,12 @@ async fn damage_is_named_and_no_node_joins_an_incomplete_restore() {
     assert!(backups.check(time).await.unwrap_err().to_string().contains(&table));
 
     let (_, restored) = empty();
-    assert!(backups.restore(time, &retrying(&restored)).await.is_err());
+    assert!(backups.restore(time, &retrying(&restored), time).await.is_err());
     assert!(join(&restored, world.shards, None, 1).await.is_err());
     location.put(&table, intact).await.unwrap();
-    backups.restore(time, &retrying(&restored)).await.unwrap();
+    backups.restore(time, &retrying(&restored), time).await.unwrap();
     assert_eq!(events_in(&world, &restored).await, 60);
-    let again = backups.restore(time, &retrying(&restored)).await.unwrap_err();
+    let again = backups.restore(time, &retrying(&restored), time).await.unwrap_err();
     assert!(again.to_string().contains("is not empty"), "{again}");
 
     let table = world.store.list("raw").await.unwrap().remove(0).path;
@@ -218,7 +219,7 @@ async fn copies_take_every_object_that_is_not_derived() {
     let backups = Backups::at(retrying(&location));
     let time = backups.take(&source(&world), &*world.clock).await.unwrap().time;
     let [restored, moved] = [empty().1, empty().1];
-    backups.restore(time, &retrying(&restored)).await.unwrap();
+    backups.restore(time, &retrying(&restored), time).await.unwrap();
     move_store(&source(&world), &retrying(&moved)).await.unwrap();
     for copy in [restored, moved] {
         for path in taken {
@@ -327,6 +328,6 @@ async fn a_restore_of_rules_without_a_time_has_the_schema_of_the_last_writer() {
         .unwrap();
 
     let (_, restored) = empty();
-    backups.restore(time, &retrying(&restored)).await.unwrap();
+    backups.restore(time, &retrying(&restored), time).await.unwrap();
     assert_eq!(StoreRules::read_current(&restored).await.unwrap().unwrap().schema.dimensions(), ["node"]);
 }

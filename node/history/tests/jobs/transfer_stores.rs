@@ -32,7 +32,7 @@ async fn back_up(world: &World, location: &Store) -> Result<BackupReport, Transf
 
 async fn back_up_and_restore(world: &World, location: &Store, target: &Store) -> BackupReport {
     let report = back_up(world, location).await.unwrap();
-    Backups::at(retrying(location)).restore(report.time, &retrying(target)).await.unwrap();
+    Backups::at(retrying(location)).restore(report.time, &retrying(target), report.time).await.unwrap();
     assert_eq!(events_in(world, target).await, 60);
     report
 }
@@ -221,7 +221,7 @@ async fn a_burst_of_errors_at_any_call_does_not_end_a_copy() {
     for first_call in 0..80 {
         let (faulty_restored, restored) = empty();
         throttle(&faulty_restored, first_call);
-        backups.restore(time, &retrying(&restored)).await.unwrap();
+        backups.restore(time, &retrying(&restored), time).await.unwrap();
         let (faulty_moved, moved) = empty();
         throttle(&faulty_restored, first_call);
         throttle(&faulty_moved, first_call);

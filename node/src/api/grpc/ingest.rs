@@ -87,6 +87,10 @@ impl Inner {
             self.keep_refused(&ack, sealed_at, permitted.refused_rows());
             return v1::BatchAck { rejected: permitted.refused, ..ack };
         }
+        let keep_days = (clock == ReceiverClock::default()).then_some(self.keep_days);
+        if let Err(refusal) = self.acceptance.admit_seal_time(sealed_at, self.clock.now(), keep_days) {
+            return refuse_batch(refusal);
+        }
         if !self.regions.foreign_sites().is_empty()
             && let Err(refusal) = self.check_region(events_by_site(&batch).keys().map(|site| &**site))
         {

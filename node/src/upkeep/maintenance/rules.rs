@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::catalog::History;
 use tidemark_history::convert::with_stored_forms;
+use tidemark_history::retention::GivenRetention;
 use tidemark_history::rules::{
-    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, losses,
-    losses_without_record, renew_after_stop,
+    Loss, LossKind, RECORD_EVERY, RulesError, StoreRules, current_nodes, decide_own_names, kept_so_far,
+    losses, losses_without_record, renew_after_stop,
 };
 use tidemark_history::store::StoreError;
 use tidemark_model::cluster::member::{NodeId, View};
@@ -31,7 +32,8 @@ pub(super) struct RulesKeeper {
     former_ids: Vec<NodeId>,
     acceptance: Arc<Acceptance>,
     shards: ShardCount,
-    own: Arc<StoreRules>,
+    given: GivenRetention,
+    own: StoreRules,
     /// Not set until the node has warned of its losses.
     record_at: Option<Instant>,
 }
@@ -45,7 +47,8 @@ impl RulesKeeper {
             former_ids: context.acceptance.former_ids().clone(),
             acceptance: Arc::clone(&context.acceptance),
             shards: context.config.shards,
-            own: Arc::clone(context.job_contexts.rules()),
+            given: context.config.retention,
+            own: StoreRules::clone(context.job_contexts.rules()),
             record_at: None,
         }
     }
@@ -58,7 +61,8 @@ impl RulesKeeper {
             let Ok(schema) = decide_own_names(self.history.store(), &self.own.schema).await else {
                 return false;
             };
-            Arc::make_mut(&mut self.own).schema = schema;
+            let Ok(kept) = kept_so_far(self.history.store(), &history).await else { return false };
+            self.own = StoreRules { schema, ..self.own.clone().completed(self.given, &kept) };
             let Some(losses) = self.find_losses(&history).await else { return false };
             for loss in losses {
                 warn(&loss);
@@ -111,8 +115,7 @@ impl RulesKeeper {
             Ok(Some(before)) => Some(losses(&before, &self.own, history, now)),
             Err(RulesError::Store(_)) => None,
             Ok(None) | Err(RulesError::Record(_)) => {
-                let stored =
-                    with_stored_forms(StoreRules::clone(&self.own), store, history, self.shards).await;
+                let stored = with_stored_forms(self.own.clone(), store, history, self.shards).await;
                 Some(losses_without_record(stored, &self.own, history, now))
             }
         }
@@ -124,7 +127,7 @@ impl RulesKeeper {
         let current = current_nodes(self.history.store()).await?;
         let nodes = view.nodes().chain(view.read_only()).map(|node| &node.id).chain(view.absent());
         let others: BTreeSet<&NodeId> = nodes.chain(&current).filter(|id| **id != self.id).collect();
-        let mut agreed = StoreRules::clone(&self.own);
+        let mut agreed = self.own.clone();
         for id in others {
             if let Some(theirs) = StoreRules::read_node(self.history.store(), id).await? {
                 agreed = agreed.agreed_with(&theirs);

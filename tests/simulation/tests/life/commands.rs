@@ -208,7 +208,8 @@ impl Life<'_> {
         self.cluster.regions[region].store = new_store(&mut self.cluster.world);
         let backups = Backups::at(retrying(&self.cluster.regions[region].backups));
         let target = retrying(&self.cluster.regions[region].store);
-        copy(backups.restore(time, &target)).map(drop)
+        // The model knows what is lost. With a gap, all later answers would be partial, and none would be compared.
+        copy(backups.restore(time, &target, EventTime::EPOCH)).map(drop)
     }
 }
 

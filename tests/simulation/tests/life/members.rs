@@ -116,7 +116,7 @@ pub(crate) async fn node(
         keep_params: keep_params(place.shared.keeps_page),
         old_events: place.shared.old_events(),
         times: settings.times(),
-        retention: settings.retention(),
+        retention: settings.retention().into(),
         calendars: calendars(settings.zone),
         keep: duration(settings.keep_hours * HOUR),
         compact_after: duration(settings.compact_after_hours * HOUR),

@@ -195,7 +195,7 @@ async fn days_with_only_totals_show_the_names_with_a_view() {
     cluster.until_committed().await;
     restart(&mut cluster, 1, |node| {
         node.compact_after = Duration::ZERO;
-        node.retention.raw = DAY;
+        node.retention.raw = Some(DAY);
         node.old_events = [("example.com".to_owned(), OldEvents::Totals)].into();
     })
     .await;

@@ -24,7 +24,7 @@ use crate::data::blocks::block::{MAX_BLOCK_EVENTS, ProducerId};
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::blocks::hot_keys::HotKeySplitting;
 use crate::data::blocks::sharding::{ShardCount, ShardId, page_hash};
-use crate::data::events::event::TimeRules;
+use crate::data::events::event::{TimeRules, check_seal_time};
 use crate::data::events::event_ref::AsEventRef;
 use crate::data::events::sender_clock::ReceiverClock;
 use crate::data::schema::Schema;
@@ -35,6 +35,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use reader::{BatchReader, EventWithId, UrlRule, ValidEvent};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use tidemark_proto::encoded::EncodedBatch;
 use tidemark_proto::v1;
 
@@ -61,7 +62,7 @@ pub enum BatchError {
     /// Make smaller batches.
     #[error("the batch has {0} events; at most {MAX_BLOCK_EVENTS} are possible")]
     TooManyEvents(usize),
-    /// Correct the producer's clock, or raise `accept_late`.
+    /// Correct the producer's clock.
     #[error("{0}")]
     SealTime(&'static str),
 }
@@ -151,7 +152,8 @@ fn split_events(
         0 => now,
         ms => EventTime::from_unix_ms(ms),
     };
-    rules.times.check_seal_time(sealed_at, now).map_err(BatchError::SealTime)?;
+    // Only a node knows which age is too high.
+    check_seal_time(sealed_at, now, Duration::MAX).map_err(BatchError::SealTime)?;
 
     let reserved = rules.schema.map(Schema::dimensions).unwrap_or_default();
     let mut reader = BatchReader::new(rules, canonical::url, sealed_at, header.clock, events.len(), reserved);

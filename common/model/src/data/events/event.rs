@@ -33,10 +33,10 @@ const MAX_TRANSIT: Duration = Duration::from_secs(3600);
 /// Only the node that receives events from a sender applies its limits. Blocks have the accepted events, and count everywhere as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRules {
-    /// Longest time between an event and its seal time, and between the seal time of a block and its arrival.
+    /// Longest time between an event and its seal time. It is also the longest usual time between the seal time of a batch and its arrival.
     pub accept_late: Duration,
-    /// Longer limit for events, such as those of an imported log, and for the seal times of blocks, such as those of a spool. It does not extend
-    /// the time for which a batch with a new seal time is recognised as a repetition.
+    /// Longer limit for events, such as those of an imported log. It does not extend the time for which a batch with a new seal time is
+    /// recognised as a repetition.
     pub accept_old: Duration,
 }
 
@@ -73,12 +73,6 @@ impl TimeRules {
         self.oldest().saturating_mul(2)
     }
 
-    /// Returns the rules for blocks. A repeated block has the same times, so commits recognise it at any age.
-    #[must_use]
-    pub fn for_blocks(self) -> Self {
-        Self { accept_late: self.oldest(), ..self }
-    }
-
     /// Returns rules that accept everything that one of both accepts.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
@@ -102,21 +96,7 @@ impl TimeRules {
         bucket.time() <= sealed_at.plus(MAX_AHEAD) && bucket.end() > sealed_at.minus(self.oldest())
     }
 
-    /// Checks the seal time of a batch or block that arrives at `now`.
-    ///
-    /// # Errors
-    /// Description of the error, and its remedy.
-    pub fn check_seal_time(self, sealed_at: EventTime, now: EventTime) -> Result<(), &'static str> {
-        if sealed_at > now.plus(MAX_AHEAD) {
-            return Err("sealed_at_ms is in the future: set the producer's clock");
-        }
-        if sealed_at < now.minus(self.accept_late) {
-            return Err("sealed_at_ms is longer ago than accept_late: raise accept_late for a backfill");
-        }
-        Ok(())
-    }
-
-    /// Returns the time for which a counted block must be remembered. Later copies are rejected by their seal time.
+    /// Returns the time for which a counted block must be remembered. Commits recognise later copies with the same times.
     pub fn dedup_window(self) -> Duration {
         self.accept_late.saturating_add(MAX_TRANSIT)
     }
@@ -126,6 +106,22 @@ impl Default for TimeRules {
     fn default() -> Self {
         Self { accept_late: DEFAULT_ACCEPT_LATE, accept_old: Duration::ZERO }
     }
+}
+
+/// Checks the seal time of a batch or block that arrives at `now`.
+///
+/// # Errors
+/// Description of the error, and its remedy.
+pub fn check_seal_time(sealed_at: EventTime, now: EventTime, max_age: Duration) -> Result<(), &'static str> {
+    if sealed_at > now.plus(MAX_AHEAD) {
+        return Err("sealed_at_ms is in the future: set the producer's clock");
+    }
+    if sealed_at < now.minus(max_age) {
+        return Err(
+            "sealed_at_ms is too long ago: set the producer's clock, or raise keep_days and accept_late",
+        );
+    }
+    Ok(())
 }
 
 /// Returns the kind under which an event counts.

@@ -1,12 +1,13 @@
 // Section with the summaries that a site sends by e-mail.
 
-import { postRecord } from "../../live/settings";
+import { Fragment } from "preact";
+import { type MailFailure, postRecord } from "../../live/settings";
 import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import { Field } from "../../parts/field";
 import { listFixed, listRecords } from "../../state/records";
 import { capital } from "../../text/format";
-import { Delete, FixedRows, Head, Row, type SectionProps, signature } from "./section";
+import { Delete, FixedRows, Head, Row, type SectionProps, Suspended, signature } from "./section";
 
 const INTERVALS = ["daily", "weekly", "monthly"];
 
@@ -25,14 +26,28 @@ export function Mails({ site, settings }: SectionProps) {
         </p>
       )}
       {listRecords(settings, "mail").map((mail) => (
-        <Row key={mail.id} name={`${capital(mail.interval)} to ${mail.to.join(", ")}`} details={[signature(mail)]}>
-          <Delete record={mail} action="Remove" subject={`the ${mail.interval} mail`}>
-            It is no longer sent to {mail.to.join(", ")}.
-          </Delete>
-        </Row>
+        <Fragment key={mail.id}>
+          <Row name={`${capital(mail.interval)} to ${mail.to.join(", ")}`} details={[signature(mail)]}>
+            <Suspended record={mail} subject={`the ${mail.interval} mail`} />
+            <Delete record={mail} action="Remove" subject={`the ${mail.interval} mail`}>
+              It is no longer sent to {mail.to.join(", ")}.
+            </Delete>
+          </Row>
+          {mail.failures?.map((failure) => (
+            <Failure key={failure.to} {...failure} />
+          ))}
+        </Fragment>
       ))}
       <FixedRows values={[...listFixed(settings, "mail"), ...servers]} />
     </>
+  );
+}
+
+function Failure({ to, error, isRetried }: MailFailure) {
+  return (
+    <p class="band" data-kind="partial">
+      The last mail has not reached <bdi>{to}</bdi>: <bdi>{error}</bdi>. {isRetried && "It is repeated for a day."}
+    </p>
   );
 }
 

@@ -6,7 +6,7 @@ import { Opener } from "../../parts/changes/opener";
 import { listFixed, listRecords } from "../../state/records";
 import { capital, dateAndTime } from "../../text/format";
 import { InvitationForm } from "./invitation";
-import { Delete, FixedRows, Head, Row, type SectionProps, siteNames } from "./section";
+import { Delete, FixedRows, Head, Row, type SectionProps, Suspended, siteNames } from "./section";
 
 export function People({ site, sites, settings }: SectionProps) {
   const owned = settings.ownerOf.includes("*") ? ["*", ...sites] : settings.ownerOf;
@@ -25,7 +25,8 @@ export function People({ site, sites, settings }: SectionProps) {
             name={person.isCaller ? `${name} (you)` : name}
             details={[`${capital(person.role)} of ${siteNames(person.sites)}`, invitationState(person)]}
           >
-            {person.canChange && (
+            <Suspended record={person} subject={name} />
+            {person.canChange && !person.isSuspended && (
               <Opener label="New link" title={`New link for ${name}`}>
                 {(close) => <InvitationForm site={site} owned={owned} person={person} onClose={close} />}
               </Opener>

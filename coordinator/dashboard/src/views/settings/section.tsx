@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { seconds } from "../../answers/answer";
-import { type FixedSetting, type OwnerRecord, type Settings, deleteRecord } from "../../live/settings";
+import { type FixedSetting, type OwnerRecord, type Settings, deleteRecord, resumeRecord } from "../../live/settings";
 import { ChangeForm } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import type { ViewProps } from "../../parts/problems";
@@ -77,6 +77,25 @@ export function Delete({ record, action, subject, children }: DeleteProps) {
         </ChangeForm>
       )}
     </Opener>
+  );
+}
+
+/** Mark of a record that a restore has suspended, with the button that resumes it. */
+export function Suspended({ record, subject }: Pick<DeleteProps, "record" | "subject">) {
+  if (!record.isSuspended) return null;
+  return (
+    <>
+      <strong>Suspended</strong>
+      {record.canChange && (
+        <Opener label="Resume" title={`Resume ${subject}`}>
+          {(close) => (
+            <ChangeForm action="Resume" onSubmit={() => resumeRecord(record.id)} onClose={close}>
+              <p>This comes from a restored backup. Resume it only if nobody has removed it since that backup.</p>
+            </ChangeForm>
+          )}
+        </Opener>
+      )}
+    </>
   );
 }
 

@@ -10,7 +10,7 @@ import { Field } from "../../parts/field";
 import { listFixed, listRecords } from "../../state/records";
 import { Command } from "../setup";
 import { orderLine } from "../setup/lines";
-import { Delete, FixedRows, Head, Made, Row, type SectionProps, signature } from "./section";
+import { Delete, FixedRows, Head, Made, Row, type SectionProps, Suspended, signature } from "./section";
 
 export function Tokens({ site, settings }: SectionProps) {
   return (
@@ -22,6 +22,7 @@ export function Tokens({ site, settings }: SectionProps) {
       </Head>
       {listRecords(settings, "token").map((token) => (
         <Row key={token.id} name={token.name} details={[signature(token)]}>
+          <Suspended record={token} subject={token.name} />
           <Delete record={token} action="Revoke" subject={token.name}>
             A server with this token can no longer send events. Its earlier events stay.
           </Delete>

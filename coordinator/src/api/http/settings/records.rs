@@ -249,10 +249,10 @@ fn is_mail_address(text: &str) -> bool {
             !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || signs.contains(letter))
         })
     };
+    let is_host =
+        |host: &str| has_words(host, "-") && !host.split('.').any(|label| label.trim_matches('-') != label);
     text.len() <= MAX_ADDRESS_BYTES
-        && text
-            .split_once('@')
-            .is_some_and(|(user, host)| has_words(user, "+-_'&=%#") && has_words(host, "-"))
+        && text.split_once('@').is_some_and(|(user, host)| has_words(user, "+-_'&=%#") && is_host(host))
 }
 
 pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
@@ -292,6 +292,7 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
     json["id"] = json!(record.id);
     json["kind"] = json!(kind(record));
     json["author"] = json!(owner::person_name(&record.author).unwrap_or(&record.author));
+    json["isSuspended"] = json!(record.is_suspended);
     json["created"] = json!(time(record.created_ms));
     json
 }

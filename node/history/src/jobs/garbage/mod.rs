@@ -13,12 +13,11 @@ mod successors;
 use super::JobContext;
 use crate::catalog::{Catalog, CatalogError, CatalogSettings, Damage, History, RefreshScope};
 use crate::day::DayStart;
-use crate::erasures;
 use crate::export::stored_flushes;
 use crate::store::paths::{BucketSegment, ObjectPath, REPLACEMENTS};
 use crate::store::retry::{RetryError, retry};
 use crate::store::{ObjectInfo, Store, StoreError};
-use crate::{rules, ties};
+use crate::{deliveries, erasures, rules, ties};
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,10 +28,11 @@ use successors::check_successors;
 use tidemark_model::data::time::EventTime;
 
 /// Folders of history.
-const FOLDERS: [&str; 12] = [
+const FOLDERS: [&str; 13] = [
     "commits",
     "coverage",
     "days",
+    deliveries::FOLDER,
     "destinations",
     "months",
     "probe",
@@ -183,6 +183,7 @@ fn unreferenced<'a>(
         let Ok(path) = object.path.parse::<ObjectPath>() else {
             return erasures::has_expired(object, now)
                 || ties::has_expired(object, now)
+                || deliveries::has_expired(object, now)
                 || outdated_rules.contains(object);
         };
         let replaced_at = match &path {

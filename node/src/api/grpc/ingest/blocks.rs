@@ -14,6 +14,7 @@ use futures::StreamExt as _;
 use futures::future::ready;
 use futures::stream::{self, Stream};
 use prost::Message as _;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
@@ -71,14 +72,6 @@ struct AdmittedGroup {
     slot: Arc<OwnedSemaphorePermit>,
 }
 
-/// Block that is too old to count.
-struct OutdatedBlock {
-    block: v1::Block,
-    /// Identities under which it may have counted.
-    ids: Vec<BlockId>,
-    refusal: v1::Refusal,
-}
-
 /// Block as it arrived.
 struct ReceivedBlock {
     /// Its producer, if it is stored under another one.
@@ -117,11 +110,11 @@ impl BlockSender {
     fn accept(&mut self, blocks: Vec<v1::Block>, slot: Arc<OwnedSemaphorePermit>) {
         let inner = Arc::clone(&self.inner);
         let now = inner.clock.now();
-        let times = inner.acceptance.rules().times_for_block(now);
+        let rules = inner.acceptance.rules();
+        let present = rules.limits_since(now);
         let full_owners = inner.router.full_owners(blocks.iter());
-        let lower_limits = inner.lower_limits(times, now);
+        let below_present = inner.lower_limits(present, now);
         let mut aged = Vec::new();
-        let mut outdated = Vec::new();
         let mut orders = Vec::new();
         let mut early_acks = Vec::new();
         let mut admitted = Vec::with_capacity(blocks.len());
@@ -131,26 +124,24 @@ impl BlockSender {
         let mut scopes = ScopesBySites::new();
         for block in blocks {
             let event_count = block.event_count;
+            let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+            // A block that has waited for long was acknowledged under the limits of its time.
+            let times =
+                if now.since(sealed_at) > present.oldest() { rules.limits_since(sealed_at) } else { present };
+            let lower_limits = if times == present {
+                Cow::from(&below_present)
+            } else {
+                inner.lower_limits(times, now).into()
+            };
             let order =
                 OrderCopy::from_block(&block, inner.rules.shards, matches!(self.caller, Caller::Token(_)));
-            let ack = match (inner.admit(&block, times, now, &self.caller), full_owners.refusal(&block)) {
-                (Err(refusal), _) if refusal.reason() == RefusalReason::BadSealTime => {
-                    let mut ids = Vec::new();
-                    if let Ok(given) = BlockId::of(&block, inner.rules.shards) {
-                        let (candidates, _) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
-                        ids = candidates.others;
-                        ids.push(candidates.own);
-                    }
-                    ids.extend(order.map(|copy| copy.id()));
-                    outdated.push(OutdatedBlock { block, ids, refusal });
-                    continue;
-                }
+            let ack = match (inner.admit(&block, now, &self.caller), full_owners.refusal(&block)) {
                 (Err(refusal), _) => refuse(&block, refusal),
                 (Ok(_), Some(refusal)) => refuse(&block, refusal.clone()),
                 (Ok((given, permit)), None) => {
                     let (candidates, needed) = self.scope.candidates(&inner, given, &block, now, &mut scopes);
                     if let Some(copy) = order
-                        && times.check(copy.time(), EventTime::from_unix_ms(block.sealed_at_ms)).is_ok()
+                        && times.check(copy.time(), sealed_at).is_ok()
                     {
                         let mut numbered = candidates.others;
                         numbered.push(candidates.own);
@@ -173,9 +164,6 @@ impl BlockSender {
         }
         if !early_acks.is_empty() {
             _ = self.acks.send(GroupAcks { acks: early_acks, _slot: Arc::clone(&slot) });
-        }
-        if !outdated.is_empty() {
-            self.answer_outdated(outdated, Arc::clone(&slot));
         }
         if !orders.is_empty() {
             self.answer_orders(orders, Arc::clone(&slot));
@@ -203,21 +191,6 @@ impl BlockSender {
                 inner.count_ack(1, ack);
             }
             _ = stream.send(GroupAcks { acks, _slot: slot });
-        });
-    }
-
-    /// Answers for blocks that are too old to count. Their commits may have to be loaded, and the stream must not wait for the store.
-    fn answer_outdated(&self, blocks: Vec<OutdatedBlock>, slot: Arc<OwnedSemaphorePermit>) {
-        let inner = Arc::clone(&self.inner);
-        let stream = self.acks.clone();
-        tokio::spawn(async move {
-            for OutdatedBlock { block, ids, refusal } in blocks {
-                let ack = inner.acknowledge_if_committed(&block, &ids, refusal).await;
-                inner.count_ack(block.event_count, &ack);
-                if stream.send(GroupAcks { acks: vec![ack], _slot: Arc::clone(&slot) }).is_err() {
-                    return;
-                }
-            }
         });
     }
 }
@@ -319,7 +292,6 @@ impl Inner {
     fn admit(
         &self,
         block: &v1::Block,
-        times: TimeRules,
         now: EventTime,
         caller: &Caller,
     ) -> Result<(BlockId, Permit), v1::Refusal> {
@@ -329,9 +301,7 @@ impl Inner {
             return Err(refusal(RefusalReason::TooLarge, message));
         }
         let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
-        if let Err(wrong) = times.check_seal_time(sealed_at, now) {
-            return Err(refusal(RefusalReason::BadSealTime, wrong.to_owned()));
-        }
+        self.acceptance.admit_seal_time(sealed_at, now, Some(self.keep_days))?;
         let id = BlockId::of(block, self.rules.shards)
             .map_err(|error| v1::Refusal::from(&ApplyError::from(error)))?;
         self.check_sites(block, caller)?;

@@ -6,7 +6,7 @@
 use super::Inner;
 use super::rows::block_ids;
 use crate::api::grpc::acceptance::{read_blocks, write_blocks};
-use crate::ingest::refusal::{empty_ack, refusal, refuse};
+use crate::ingest::refusal::refusal;
 use futures::StreamExt as _;
 use futures::future::try_join_all;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -15,7 +15,7 @@ use tidemark_history::day::DayStart;
 use tidemark_history::regions::parts::CoverageByShard;
 use tidemark_model::cluster::identity_scope::IdentityScope;
 use tidemark_model::cluster::member::Member;
-use tidemark_model::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
+use tidemark_model::data::blocks::block::{BlockId, ProducerId};
 use tidemark_model::data::blocks::split::{
     KnownBlockSizes, KnownParts, ReceivedBatch, SplitBatch, SplitRules, choose_split,
 };
@@ -67,40 +67,6 @@ impl Inner {
         // An attempt that was counted in part is completed under its rules. No node has accepted events of any age.
         let earlier = splits.drain(1..).take(other_rules).collect();
         Ok(choose_split(splits.swap_remove(0), earlier, &known.sizes, rules.shards))
-    }
-
-    /// Replies to a block whose seal time is not accepted. If commits cover it under one of `ids`, it is a duplicate: a spool that is
-    /// opened after days has blocks that were delivered long ago.
-    pub(super) async fn acknowledge_if_committed(
-        &self,
-        block: &v1::Block,
-        ids: &[BlockId],
-        refused: v1::Refusal,
-    ) -> v1::BlockAck {
-        match tokio::time::timeout(self.router.timeout, self.is_committed(block, ids)).await {
-            Ok(true) => {
-                v1::BlockAck { accepted: block.event_count, duplicate: block.event_count, ..empty_ack(block) }
-            }
-            Ok(false) | Err(_) => refuse(block, refused),
-        }
-    }
-
-    /// Returns true if commits are known to cover a block in all its buckets.
-    async fn is_committed(&self, block: &v1::Block, ids: &[BlockId]) -> bool {
-        let mut decoded = DecodedBlock::default();
-        if decoded.read(block, self.rules.shards).is_err() {
-            return false;
-        }
-        let buckets = decoded.buckets();
-        for &bucket in &buckets {
-            let committed = self.history.load_day(DayStart::of(bucket)).await;
-            if !committed
-                .is_ok_and(|committed| ids.iter().any(|&id| committed.covers(bucket, id) == Ok(true)))
-            {
-                return false;
-            }
-        }
-        !buckets.is_empty()
     }
 
     /// Returns the splits under other rules that have other blocks than `current`.

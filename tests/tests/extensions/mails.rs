@@ -1,0 +1,134 @@
+//! An owner's mail reaches each receiver once, across restarts and while the mail server refuses it.
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use super::duties::CapturedApi;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tidemark_alerts::{Alerts, MailServer, Secret};
+use tidemark_coordinator::{CoordinatorApi, Extension as _};
+use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::{Content, alert_name};
+use tidemark_proto::v1;
+use tidemark_tests::WAIT_TIMEOUT;
+use tidemark_tests::churn::members::until;
+use tidemark_tests::clusters::in_process::{Cluster, TestClock};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_util::sync::CancellationToken;
+
+const SITE: &str = "example.com";
+
+#[derive(Default)]
+struct Mailboxes {
+    /// Receiver of each accepted mail.
+    accepted: Vec<String>,
+    /// Receiver who is told to come back later.
+    deferred: Option<&'static str>,
+}
+
+async fn serve_mail(mut stream: TcpStream, mailboxes: Arc<Mutex<Mailboxes>>) -> std::io::Result<()> {
+    let (reader, mut writer) = stream.split();
+    let mut lines = BufReader::new(reader).lines();
+    let (mut receiver, mut is_text) = (String::new(), false);
+    writer.write_all(b"220 ready\r\n").await?;
+    while let Some(line) = lines.next_line().await? {
+        let named = line.strip_prefix("RCPT TO:<").and_then(|rest| rest.split('@').next());
+        let reply = match (line.as_str(), named) {
+            (".", _) => {
+                mailboxes.lock().accepted.push(receiver.clone());
+                "250 accepted"
+            }
+            _ if is_text => continue,
+            ("DATA", _) => "354 go on",
+            (_, Some("gone")) => "550 no such mailbox",
+            (_, Some(name)) if mailboxes.lock().deferred == Some(name) => "451 try again later",
+            (_, Some(name)) => {
+                name.clone_into(&mut receiver);
+                "250 ok"
+            }
+            _ => "250 ok",
+        };
+        is_text = line == "DATA";
+        writer.write_all(format!("{reply}\r\n").as_bytes()).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the store has these receivers, each with its state.
+async fn until_stored(api: &CoordinatorApi, alert: &str, expected: Value) {
+    until("the deliveries", WAIT_TIMEOUT, || async {
+        let state = |delivery: v1::Delivery| {
+            let state = if delivery.is_pending {
+                "pending"
+            } else if delivery.error.is_empty() {
+                "sent"
+            } else {
+                "failed"
+            };
+            (delivery.receiver.replace("@example.com", ""), state)
+        };
+        let stored: Value =
+            api.deliveries(alert, None).await.unwrap().deliveries.into_iter().map(state).collect();
+        (stored != expected).then(|| stored.to_string())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_weekly_mail_comes_once_although_its_sender_is_down_at_eight_and_restarts_later() {
+    let on_monday = |time: &str| EventTime::parse_rfc3339(&format!("2026-03-02T{time}:00Z")).unwrap();
+    let clock = TestClock::at(on_monday("07:00"));
+    let mailboxes = Arc::new(Mutex::new(Mailboxes { deferred: Some("bo"), ..Mailboxes::default() }));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let smtp = Secret(format!("smtp://{}", listener.local_addr().unwrap()));
+    let served = Arc::clone(&mailboxes);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve_mail(stream, Arc::clone(&served)));
+        }
+    });
+    let captured = Arc::new(CapturedApi::default());
+    let cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
+        crate::forms::support::relax_timeouts(node, coordinator);
+        coordinator.extensions = vec![Arc::clone(&captured) as _];
+    })
+    .await;
+    let to = ["ann@example.com", "bo@example.com", "gone@example.com", "x@-example.com"]
+        .map(str::to_owned)
+        .to_vec();
+    cluster.set_records(SITE, vec![Content::Mail(v1::Mail { interval: "weekly".to_owned(), to })]).await;
+
+    let api = captured.0.get().unwrap();
+    let mail_server = Some(MailServer { smtp, from: "stats@example.com".to_owned(), dashboard: None });
+    let alerts = Alerts { configs: Vec::new(), interval: Duration::from_millis(30), mail_server };
+    let start = || {
+        let stop = CancellationToken::new();
+        drop(alerts.start(api, &stop).unwrap());
+        stop.drop_guard()
+    };
+    let name = alert_name(&api.settings().unwrap().version.records[0]);
+    let until_done = async |time: EventTime| {
+        until("the record", WAIT_TIMEOUT, || async {
+            let stored = api.deliveries(&name, None).await.unwrap();
+            (stored.done_until_ms != time.as_unix_ms()).then(|| format!("{stored:?}"))
+        })
+        .await;
+    };
+    let before = start();
+    until_done(on_monday("07:00")).await;
+    drop(before);
+
+    clock.set(on_monday("08:20"));
+    let late = start();
+    until_stored(api, &name, json!({"ann": "sent", "bo": "pending", "gone": "failed"})).await;
+    drop(late);
+
+    clock.set(on_monday("13:00"));
+    mailboxes.lock().deferred = None;
+    let _again = start();
+    until_done(on_monday("13:00")).await;
+    until_stored(api, &name, json!({"ann": "sent", "bo": "sent", "gone": "failed"})).await;
+    assert_eq!(mailboxes.lock().accepted, ["ann", "bo"]);
+}
