@@ -11,6 +11,7 @@
 //! | files that had room for only 32 dimensions | 0.4.0, 0.5.0 | tables and parts with all of them (`schema`) |
 //! | cold tables beside its tables | up to 0.5.0, which limited values | parts with all values |
 //! | only cold tables | the same | parts with the same content (`cold`) |
+//! | late commits with tables beside its month | any | nothing for these: the merge takes them at its usual time |
 //! | parts | 0.6.0 | the number of the format |
 //!
 //! Queries read the sums and cold tables of an unconverted day, so their answers stay complete. Only searches for single events report a gap.

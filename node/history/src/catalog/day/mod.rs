@@ -216,8 +216,12 @@ impl DayHistory {
 
     /// Returns false if the [converter](crate::convert) has work with the day.
     pub fn is_converted(&self) -> bool {
+        // Late events lose their raw form when they join a month. Only the merge decides when, and it reads the tables of any format.
+        let is_in_month = matches!(self.form(), DayForm::Cold { .. });
         self.record().is_none_or(|record| record.format >= STORE_FORMAT)
-            && self.commits().all(|commit| commit.format() >= STORE_FORMAT)
+            && self.commits().all(|commit| {
+                commit.format() >= STORE_FORMAT || is_in_month && commit.segments().all(is_table)
+            })
     }
 
     /// Returns true if the day has files that only the converter can change. Queries still read its sums.
