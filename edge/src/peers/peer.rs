@@ -265,11 +265,15 @@ impl Connection {
     async fn tell(&self, peers: &Peers, changes: Vec<u8>, has_sent_memory: bool) -> bool {
         let call = Call { has_sent_memory, changes: &changes, ..self.empty_call(peers) };
         let way = self.state.borrow().way;
+        let sent = Instant::now();
         let reply = timeout(STALE_AFTER, self.call(peers, &call, way))
             .await
             .unwrap_or_else(|_| Err("it is silent".to_owned()));
         let has_answered = reply.is_ok();
-        self.note_reply(peers, way, reply.map(|reply| reply.standing));
+        // If the time limit was noticed late, it is this edge that has stood still.
+        if has_answered || sent.elapsed() < STALE_AFTER + CALL_EVERY {
+            self.note_reply(peers, way, reply.map(|reply| reply.standing));
+        }
         has_answered
     }
 
