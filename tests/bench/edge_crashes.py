@@ -57,7 +57,7 @@ def main() -> None:
         for _ in range(options.kills):
             before = [edge.metric("edge_events_taken") for edge in edges]
             time.sleep(1 + random.random())
-            owner = max(range(3), key=lambda at: edges[at].metric("edge_events_taken") - before[at])  # noqa: B023 (called at once)
+            owner = max(range(3), key=lambda at: edges[at].metric("edge_events_taken") - before[at])
             edges[owner].kill()
             edges[owner].wait()
             time.sleep(0.3)

@@ -135,25 +135,21 @@ pub async fn change<T>(
 mod tests {
     use super::*;
     use crate::store::StoreLocation;
-    use std::time::SystemTime;
+    use std::time::UNIX_EPOCH;
 
     #[tokio::test]
     async fn a_burst_of_changes_hides_none_of_them_and_is_pruned_later() {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(&folder.path().to_str().unwrap().parse::<StoreLocation>().unwrap()).unwrap();
         let version = |number| v1::OwnerSettings { number, ..v1::OwnerSettings::default() };
-        let date_all = |time| {
-            for file in std::fs::read_dir(folder.path().join(FOLDER)).unwrap() {
-                std::fs::File::open(file.unwrap().path()).unwrap().set_modified(time).unwrap();
-            }
-        };
         for number in 1..=KEPT_VERSIONS + 8 {
             assert!(write(&store, &version(number)).await.unwrap());
-            date_all(SystemTime::now());
         }
         assert!(!seems_newest(&store, 0).await && !seems_newest(&store, 1).await);
 
-        date_all(SystemTime::now() - 2 * KEPT_FOR);
+        for file in std::fs::read_dir(folder.path().join(FOLDER)).unwrap() {
+            std::fs::File::open(file.unwrap().path()).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        }
         assert!(write(&store, &version(KEPT_VERSIONS + 9)).await.unwrap());
         assert_eq!(versions(&store).await.unwrap().len() as u64, KEPT_VERSIONS);
     }

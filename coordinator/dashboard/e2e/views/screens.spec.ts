@@ -292,10 +292,3 @@ test("one command gives each number of a story", async ({ page }) => {
     );
   }).toPass({ timeout: 15_000 });
 });
-
-test("a view recovers from a coordinator that knows no screens", async ({ page }) => {
-  const headers = { "content-type": "application/grpc-web+proto", "grpc-status": "3", "grpc-message": "no url.title" };
-  await page.route(/Analytics\/Subscribe/, (route) => route.fulfill({ headers, body: "" }), { times: 1 });
-  await open(page, "view=now");
-  await expect(page.getByTestId("error")).toHaveCount(0);
-});

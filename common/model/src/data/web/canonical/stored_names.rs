@@ -10,7 +10,7 @@ use crate::data::web::enrich::LinkTags;
 use std::borrow::Cow;
 use url::form_urlencoded;
 
-/// Form of a stored URL that is not canonical. Both forms keep session ids.
+/// Form of a stored URL that is not canonical. Both forms keep session ids, mail addresses and secrets.
 #[derive(Clone, Copy)]
 enum StoredForm {
     /// The sender's escapes and the ids of clicks stay. The host is left out only if it is spelled like the site.
@@ -149,6 +149,7 @@ mod tests {
             ("example.com", "/caf%25C3%25A9", ["/caf%C3%A9", "/caf%25C3%25A9", "/caf%25C3%25A9"]),
             ("example.com", "/R%26D", ["/R&D", "/R%26D", "/R%26D"]),
             ("example.com", "/a;jsessionid=1", ["/a", "/a;jsessionid=1", "/a;jsessionid=1"]),
+            ("example.com", "/ann@a.example", ["/(mail)", "/ann@a.example", "/ann@a.example"]),
             ("example.com", "/a?q=%7e", ["/a?q=~", "/a?q=~", "/a?q=%7e"]),
             ("example.com", "https://www.example.com/a", ["/a", "/a", "https://www.example.com/a"]),
             ("www.example.com", "https://example.com/a", ["/a", "/a", "https://example.com/a"]),
@@ -219,6 +220,7 @@ mod tests {
         fn all_other_urls_have_the_same_name(
             raw in "(https?://(example\\.com|other\\.org)(:8080)?)?/?[a-zA-Z0-9/._~ é+:@!-]{0,30}(\\?(utm_source|page|a)=[a-z0-9 é]{0,5}){0,2}(#top)?",
         ) {
+            prop_assume!(!url("example.com", &raw, &KeepParams::all()).is_ok_and(|page| page.url.contains("(mail)")));
             for keep in [KeepParams::default(), KeepParams::all()] {
                 let [current, unreserved, as_sent] = names("example.com", &raw, &keep);
                 prop_assert_eq!(&current, &unreserved);
