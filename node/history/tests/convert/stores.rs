@@ -65,6 +65,13 @@ async fn each_store_keeps_its_numbers_and_the_names_of_its_flushes() {
         assert_converted(&world, format);
         assert_numbers(&world, &before).await;
         assert_eq!(flushes(), names, "format {format}");
+        let history = world.catalog.current();
+        let has_late_raw_events =
+            stored_flushes(&history).any(|flush| DayStart::of(flush.name.bucket) == date("2026-11-01"));
+        assert!(
+            format < 3 || has_late_raw_events,
+            "format {format}: the late events beside a month wait for the merge"
+        );
     }
 }
 
