@@ -50,6 +50,15 @@ pub(super) async fn ask(rig: &TestEdge, query: &str) -> Value {
     serde_json::from_str::<Value>(&answer).unwrap()["rows"].take()
 }
 
+/// Waits for these rows. An edge replies as soon as its disk has the events, if the node is slower.
+pub(super) async fn until_rows(rig: &TestEdge, query: &str, expected: Value) {
+    let other_rows = || async {
+        Some(ask(rig, query).await).filter(|rows| *rows != expected).map(|rows| rows.to_string())
+    };
+    tidemark_tests::churn::members::until(&format!("{query} gives {expected}"), WAIT_TIMEOUT, other_rows)
+        .await;
+}
+
 pub(super) async fn add_goal(rig: &TestEdge, field: &str, target: &str) {
     let goal = json!({"name": target, field: target});
     assert_eq!(http(rig).post(&format!("/v1/goals?site={SITE}"), goal.to_string()).await.0, 200);
@@ -250,13 +259,13 @@ async fn a_view_that_is_repeated_at_another_edge_is_one_conversion_of_its_page()
     send(&rig, "/v1/collect", post.clone()).await;
     send(&other, "/v1/collect", post).await;
     add_goal(&rig, "url", "/thanks").await;
-    assert_eq!(ask(&rig, "filter=goal=/thanks").await, json!([[1]]));
-    assert_eq!(ask(&rig, "measures=views,visits").await, json!([[1, 1]]));
+    until_rows(&rig, "filter=goal=/thanks", json!([[1]])).await;
+    until_rows(&rig, "measures=views,visits", json!([[1, 1]])).await;
     for (edge, visitor) in [(&rig, "ann"), (&other, "bo")] {
         let events = ["view", "signup"].map(|kind| json!({"kind": kind, "url": "/", "visitor": visitor}));
         send(edge, "/v1/collect", json!({"site": SITE, "id": "2", "events": events})).await;
     }
-    assert_eq!(ask(&rig, "filter=url=/&measures=count()").await, json!([[4]]), "other posts with one id");
+    until_rows(&rig, "filter=url=/&measures=count()", json!([[4]])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -273,7 +282,7 @@ async fn a_post_with_nothing_but_a_repeat_adds_nothing_at_an_edge_that_sees_anot
     for post in [post("repeat", &answer), post("last", &json!({"url": "/"}))] {
         assert!(TestEdge::status(other.beacon(&post)).await.is_success());
     }
-    assert_eq!(ask(&rig, "measures=count(poll_answer),views").await, json!([[1, 1]]));
+    until_rows(&rig, "measures=count(poll_answer),views", json!([[1, 1]])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,6 @@
 //! Edges that act as one, and an edge after a crash. The simulator has more faults.
 
-use super::orders::{SITE, ask, sale};
+use super::orders::{SITE, sale, until_delivered, until_rows};
 use super::rig::{NOW, PAGE, TestEdge, code};
 use serde_json::{Value, json};
 use std::fs;
@@ -61,7 +61,7 @@ async fn readers_who_change_between_two_edges_count_once_with_their_source() {
             arrive(&edges[usize::from(reader % 2)], reader).await;
             go_on(&edges[usize::from(1 - reader % 2)], reader).await;
         }
-        assert_eq!(ask(&edges[0], NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]), "{path}");
+        until_rows(&edges[0], NUMBERS, json!([["Google", 20, 10, 10, 10, 10]])).await;
     }
 }
 
@@ -75,10 +75,7 @@ async fn an_edge_with_other_settings_keeps_its_posts() {
     for (reader, edge) in (0..).zip(&edges) {
         post(edge, reader, "first", json!([{"url": format!("/{reader}")}])).await;
     }
-    assert_eq!(
-        ask(&edges[0], "measures=views,visitors&groupBy=url").await,
-        json!([["/0", 1, 1], ["/1", 1, 0]])
-    );
+    until_rows(&edges[0], "measures=views,visitors&groupBy=url", json!([["/0", 1, 1], ["/1", 1, 0]])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -109,11 +106,12 @@ async fn an_edge_that_is_ready_can_replace_the_only_other_one() {
         arrive(&old, reader).await;
     }
     let new = TestEdge::start_on(cluster.url(0), Some(cluster), clock, |_| {}).await.ready().await;
+    until_delivered(&old, 20).await;
     drop(old);
     for reader in 0..10 {
         go_on(&new, reader).await;
     }
-    assert_eq!(ask(&new, NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]));
+    until_rows(&new, NUMBERS, json!([["Google", 20, 10, 10, 10, 10]])).await;
 }
 
 fn copy_folder(from: &Path, to: &Path) {
@@ -147,7 +145,7 @@ async fn the_spool_of_a_crashed_edge_has_its_visits_ids_and_votes() {
     for reader in 0..10 {
         go_on(&next, reader).await;
     }
-    assert_eq!(ask(&rig, NUMBERS).await, json!([["Google", 20, 10, 10, 10, 10]]));
+    until_rows(&rig, NUMBERS, json!([["Google", 20, 10, 10, 10, 10]])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
