@@ -250,7 +250,7 @@ async fn the_edge_responds_quickly_with_and_without_its_cluster_and_loses_nothin
     assert_eq!((with.len() + without.len()) as u64, 2 * EVENTS);
     // The spool keeps its events when the edge is stopped.
     assert_eq!(edge.terminate().await, Some(0));
-    assert!(Path::new(&world.path("edge/salt")).exists());
+    assert!(Path::new(&world.path("edge/salts")).exists());
     let _node = world.start_node().await;
     let _edge = world.start_edge().await;
     let deadline = Instant::now() + WAIT_TIMEOUT;
