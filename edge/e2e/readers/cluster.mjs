@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { Agent, request } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -82,6 +82,18 @@ export class Cluster {
 
   setTime(time) {
     writeFileSync(this.#environment.READERS_CLOCK, BigInt64Array.of(BigInt(time)), { flag: "r+" });
+  }
+
+  /** Sets a time beyond the week for which these edges have agreed on salts, and waits until they have stored those of the new week. */
+  async skipWeeks(time, names) {
+    const salts = (name) => readFileSync(join(this.#folder, name, "salts"));
+    const before = names.map(salts);
+    this.setTime(time);
+    for (const [at, name] of names.entries()) {
+      // For a moment, the file may have lost the old days and lack the new ones.
+      const isRenewed = (stored) => !stored.equals(before[at]) && stored.length > 0.8 * before[at].length;
+      await until(`${name} has new salts`, async () => isRenewed(salts(name)));
+    }
   }
 
   async post(event) {

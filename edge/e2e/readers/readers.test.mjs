@@ -60,8 +60,11 @@ function schedule() {
 before(async () => {
   await cluster.start([...COUNTED, ...CHECKED].map(({ site }) => site), START);
   if (REAL.walks.length > 0) ChromiumProfile.chromium = await chromium.launch({ executablePath: CHROMIUM, args: FLAGS });
+  let last = START;
   for (const [time, actions] of schedule()) {
-    cluster.setTime(time);
+    if (time - last > 6 * DAY) await cluster.skipWeeks(time, THREE);
+    else cluster.setTime(time);
+    last = time;
     await Promise.all(actions.map((act) => act()));
   }
   cluster.setTime(EVENINGS.at(-1) + DAY / 2);
