@@ -188,9 +188,7 @@ impl Participant {
         table: &v1::Segment,
         ticket: Option<ColdTicket>,
     ) -> Option<FileRows<Arc<ColdRows>>> {
-        let ticket = ticket?;
-        self.reads.read_cold(executor, table).await;
-        ticket.await.ok()
+        redeem(ticket?, self.reads.read_cold(executor, table)).await
     }
 
     /// Returns the frames of a segment; `None` if the query must read them itself.
@@ -200,14 +198,40 @@ impl Participant {
         segment: &v1::Segment,
         ticket: Option<SegmentTicket>,
     ) -> Option<FileRows<Vec<Arc<Frame>>>> {
-        let ticket = ticket?;
-        self.reads.read_segment(executor, segment).await;
-        ticket.await.ok()
+        redeem(ticket?, self.reads.read_segment(executor, segment)).await
+    }
+}
+
+/// Returns the rows of a ticket, and reads its file unless another query has done so. That query may be in its second pass already, whose
+/// announcement a further read would take away.
+async fn redeem<T>(mut ticket: oneshot::Receiver<T>, read: impl Future<Output = ()>) -> Option<T> {
+    match ticket.try_recv() {
+        Err(oneshot::error::TryRecvError::Empty) => {
+            read.await;
+            ticket.await.ok()
+        }
+        answered => answered.ok(),
     }
 }
 
 impl std::fmt::Debug for Participant {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Participant")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_an_open_ticket_reads_its_file() {
+        for served in [Some(7), None] {
+            let (reply, ticket) = oneshot::channel();
+            _ = served.map(|rows| reply.send(rows));
+            assert_eq!(redeem(ticket, async { unreachable!() }).await, served);
+        }
+        let (reply, ticket) = oneshot::channel();
+        assert_eq!(redeem(ticket, async { _ = reply.send(8) }).await, Some(8));
     }
 }
