@@ -8,6 +8,7 @@
 //! 3. Each member follows the newest version, and reads it as [`Settings`].
 
 pub mod change;
+pub mod copies;
 pub mod correction;
 #[cfg(test)]
 mod tests;

@@ -3,9 +3,9 @@
 use super::Subject;
 use super::event::CountedEvent;
 use super::report::{Finding, Outcome, Severity, counted, quoted};
-use crate::query::field_access::is_personal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tidemark_model::data::events::personal_names::is_personal;
 use tidemark_model::data::similar::similar;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::is_host_of;

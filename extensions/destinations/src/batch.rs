@@ -1,10 +1,9 @@
 //! Batches of events for one call of a service.
 //!
-//! Invariant: a batch depends on its first position, the segment, the configuration and the limits only. So a repetition is equal.
+//! Invariant: a batch depends on its first position, the segment, the configuration, the removed sites and the limits only. So a repetition is equal.
 
 use crate::destination::Destination;
-use crate::event::EventId;
-use crate::filter::EventFilter;
+use crate::event::{ArchivedEvent, EventId};
 use crate::segment_events::SegmentEvents;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -78,12 +77,12 @@ impl Batch {
     pub(crate) fn collect(
         segment: &StoredFlush,
         events: &mut SegmentEvents,
-        filter: &EventFilter,
+        passes: &dyn Fn(&ArchivedEvent) -> bool,
         destination: &dyn Destination,
         limits: BatchLimits,
     ) -> Result<Self, BlockError> {
         if destination.wants_counts() {
-            return Self::count(segment, events, filter, destination);
+            return Self::count(segment, events, passes, destination);
         }
         let from = events.position();
         let mut bytes = 0;
@@ -91,7 +90,7 @@ impl Batch {
         while records.len() < limits.events
             && let Some(event) = events.peek()?
         {
-            if filter.passes(&event) {
+            if passes(&event) {
                 let body = destination.encode(&event);
                 bytes += body.len();
                 if bytes > limits.bytes && !records.is_empty() {
@@ -108,7 +107,7 @@ impl Batch {
     fn count(
         segment: &StoredFlush,
         events: &mut SegmentEvents,
-        filter: &EventFilter,
+        passes: &dyn Fn(&ArchivedEvent) -> bool,
         destination: &dyn Destination,
     ) -> Result<Self, BlockError> {
         let from = events.position();
@@ -116,7 +115,7 @@ impl Batch {
         let mut quota = CountQuota::default();
         let mut counted: BTreeMap<Vec<u8>, Record> = BTreeMap::new();
         while let Some(event) = events.peek()? {
-            if filter.passes(&event) {
+            if passes(&event) {
                 match counted.entry(destination.encode(&event)) {
                     Entry::Occupied(mut entry) => entry.get_mut().count += 1,
                     Entry::Vacant(_) if !quota.take(&event.fields.site) => uncounted += 1,

@@ -13,13 +13,15 @@ use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
 /// Returns the events of a table or raw segment, without forgotten ones.
-pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Result<DeltaFile, JobError> {
+pub(crate) async fn events(files: &HistoryAccess, settings: &Arc<Settings>, segment: &v1::Segment) -> Result<DeltaFile, JobError> {
     let blocks = files.blocks(segment).await?;
-    let mut writer = EventsWriter::new(files.schema())?;
+    let mut writer = EventsWriter::new(files.schema(), Arc::clone(settings))?;
     let shards = files.shards();
     let write = move || {
         writer.push_blocks(&blocks, shards)?;
@@ -31,13 +33,14 @@ pub(crate) async fn events(files: &HistoryAccess, segment: &v1::Segment) -> Resu
 /// Returns the events of a day in one of its cold tables.
 pub(crate) async fn cold_events(
     files: &HistoryAccess,
+    settings: &Arc<Settings>,
     table: &v1::Segment,
     day: DayStart,
 ) -> Result<DeltaFile, JobError> {
     let events = files.cold_events(table, day).await?;
     let schema = Arc::clone(files.schema());
+    let mut writer = EventsWriter::new(&schema, Arc::clone(settings))?;
     let write = move || {
-        let mut writer = EventsWriter::new(&schema)?;
         events.try_for_each(&schema, |part| writer.push_table(part).map_err(JobError::from))?;
         writer.finish().map_err(JobError::from)
     };
@@ -47,11 +50,13 @@ pub(crate) async fn cold_events(
 /// Returns the files of rows, and that of receipts.
 pub(crate) async fn rows(
     files: &HistoryAccess,
+    settings: &Arc<Settings>,
     source: &RowSource,
+    day: DayStart,
 ) -> Result<(Vec<DeltaFile>, DeltaFile), JobError> {
     let period = if source.is_by_day() { "1d" } else { "5m" };
-    let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), period, ..RowsEncoder::default() };
-    let mut batches = files.open(source).await?;
+    let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), settings: Arc::clone(settings), period, ..RowsEncoder::default() };
+    let mut batches = files.open(source, &settings.hidden_in(&(day.time()..day.end()))).await?;
     while let Some(batch) = batches.load_next().await? {
         encoder = work::run_on_own_thread(move || encoder.push(&batch).map(|()| encoder)).await?;
     }
@@ -64,6 +69,7 @@ pub(crate) async fn rows(
 #[derive(Default)]
 struct RowsEncoder {
     schema: Arc<Schema>,
+    settings: Arc<Settings>,
     period: &'static str,
     files: Vec<DeltaFile>,
     /// Shards of hot URLs, out of the largest number of shards. The few other URLs in them wait as well.
@@ -80,12 +86,16 @@ fn fine_shards() -> ShardCount {
 impl RowsEncoder {
     /// Adds the rows of a range of shards.
     fn push(&mut self, batch: &RowBatch) -> Result<(), WriteError> {
-        for ((site, bucket, _), facts) in &batch.facts {
+        for ((site, bucket, _), facts) in batch.facts.iter().filter(|((site, ..), _)| !self.settings.is_removed(site)) {
             self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
         }
         let parts: Vec<FramePart<'_>> = batch.frames.iter().map(|frame| part(frame)).collect();
         let mut rows = SegmentRows::of(&self.schema, &parts);
         rows.facts.clear();
+        if self.settings.corrections(ALL_SITES).has_moves() || !self.settings.removed().is_empty() {
+            self.settings.correct_rows(&mut rows);
+            rows = self.merged(&of_shards(&rows, &|_, _| true));
+        }
         if !rows.urls.iter().any(|url| unsalted_url(url).is_some()) {
             return self.write(&rows);
         }
@@ -102,14 +112,15 @@ impl RowsEncoder {
         self.waiting.extend(of_shards(&rows, &|_, shard| hot.contains(&shard)));
         let others = of_shards(&rows, &|_, shard| !hot.contains(&shard));
         self.hot = hot;
-        self.write_buckets(&others)
+        self.write(&self.merged(&others))
     }
 
-    fn write_buckets(&mut self, buckets: &[Frame]) -> Result<(), WriteError> {
+    /// Returns the rows of frames, sorted and without facts.
+    fn merged(&self, buckets: &[Frame]) -> SegmentRows {
         let parts: Vec<FramePart<'_>> = buckets.iter().map(part).collect();
         let mut rows = SegmentRows::of(&self.schema, &parts);
         rows.facts.clear();
-        self.write(&rows)
+        rows
     }
 
     fn write(&mut self, rows: &SegmentRows) -> Result<(), WriteError> {
@@ -122,7 +133,7 @@ impl RowsEncoder {
     /// Returns the files of rows, and that of the receipts.
     fn finish(mut self) -> Result<(Vec<DeltaFile>, DeltaFile), WriteError> {
         let waiting = std::mem::take(&mut self.waiting);
-        self.write_buckets(&waiting)?;
+        self.write(&self.merged(&waiting))?;
         if self.files.is_empty() {
             // A source without a file would be read again at each update.
             self.files.push(write_rows(&SegmentRows::new(Arc::clone(&self.schema)), self.period)?);

@@ -23,6 +23,7 @@ use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Schema};
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 
 const GROUP_ROWS: usize = 1 << 17;
@@ -330,13 +331,15 @@ pub(crate) struct EventsWriter {
     columns: Vec<(DeltaColumn, TableColumn)>,
     /// Events of the next row group.
     events: EventTableBuilder,
+    schema: Arc<Schema>,
+    settings: Arc<Settings>,
 }
 
 impl EventsWriter {
-    pub(crate) fn new(schema: &Arc<Schema>) -> Result<Self, WriteError> {
+    pub(crate) fn new(schema: &Arc<Schema>, settings: Arc<Settings>) -> Result<Self, WriteError> {
         let columns = events_columns(schema);
         let file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
-        Ok(Self { file, columns, events: EventTableBuilder::new(Arc::clone(schema)) })
+        Ok(Self { file, columns, events: EventTableBuilder::new(Arc::clone(schema)), schema: Arc::clone(schema), settings })
     }
 
     pub(crate) fn push_blocks(&mut self, blocks: &[v1::Block], shards: ShardCount) -> Result<(), WriteError> {
@@ -358,11 +361,17 @@ impl EventsWriter {
         if self.events.len() < GROUP_ROWS {
             return Ok(());
         }
-        push_events(&mut self.file, &self.events.take(), &self.columns)
+        self.write_group()
+    }
+
+    fn write_group(&mut self) -> Result<(), WriteError> {
+        let mut table = self.events.take();
+        self.settings.correct_events(&mut table, &self.schema);
+        push_events(&mut self.file, &table, &self.columns)
     }
 
     pub(crate) fn finish(mut self) -> Result<DeltaFile, WriteError> {
-        push_events(&mut self.file, &self.events.take(), &self.columns)?;
+        self.write_group()?;
         self.file.finish()
     }
 }

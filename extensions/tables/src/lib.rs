@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Commits stay the truth. A table is derived from them, and a table without a readable log is written again. The table `raw` is only a log: its
-//! files are the stored tables of events.
+//! files are the stored tables of events. All others follow the corrections and removals of owners: the name of a unit has their digest.
 //!
 //! Invariants:
 //! * Each version has every event at most once. One version replaces all files of a day that change together.
@@ -26,6 +26,7 @@ use log::{DeltaChange, DeltaEntry, DeltaLog, DeltaState, put};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::export::day_flushes;
@@ -33,10 +34,12 @@ use tidemark_history::jobs::JobError;
 use tidemark_history::jobs::publish::{
     HistoryAccess, Publisher, RowSource, name_of, replacement_name, row_sources,
 };
+use tidemark_history::settings::{self, SettingsError};
 use tidemark_history::store::StoreError;
 use tidemark_history::store::retry::RetryError;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -46,8 +49,11 @@ pub const TABLES: &str = "tables";
 const CONVERTED: &str = "converted/";
 /// Attempts at a version. Another writer may take its number during each.
 const MAX_ATTEMPTS: u32 = 8;
-/// Most days that one version adds from cold tables. Two years take long: meanwhile all tables must follow commits, and a restart must lose little.
-const NEW_COLD_DAYS: usize = 16;
+/// Text between the name of a unit and the digest of its corrections.
+const CORRECTED: &str = "-corrected-";
+/// Most days that one version adds from cold tables, or corrects. Two years take long: meanwhile all tables must follow commits, and a restart
+/// must lose little.
+const LONG_DAYS: usize = 16;
 
 /// Table for other engines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -115,6 +121,9 @@ pub enum DeltaError {
     /// See [`JobError`].
     #[error(transparent)]
     Read(#[from] JobError),
+    /// See [`SettingsError`].
+    #[error("cannot read the corrections of owners: {0}")]
+    Settings(#[from] SettingsError),
     /// Try again later.
     #[error("cannot write a table: {0}")]
     Store(#[from] RetryError<StoreError>),
@@ -230,7 +239,7 @@ impl Tables {
         Box::pin(async move {
             let mut reports: BTreeMap<DeltaTable, DeltaReport> = BTreeMap::new();
             loop {
-                let mut update = DeltaUpdate { files, written: BTreeMap::new(), has_days_left: false };
+                let mut update = DeltaUpdate { files, settings: Arc::default(), written: BTreeMap::new(), has_days_left: false };
                 let mut failed = None;
                 for &table in &self.0 {
                     match update.run(table).await {
@@ -249,9 +258,10 @@ impl Tables {
 /// One version of each table.
 struct DeltaUpdate<'a> {
     files: &'a HistoryAccess,
+    settings: Arc<Settings>,
     /// Files that were written so far, by table and unit. A further attempt uses them again.
     written: BTreeMap<(DeltaTable, String), BTreeMap<String, DeltaEntry>>,
-    /// A version was committed that has reached [`NEW_COLD_DAYS`].
+    /// A version was committed that has reached [`LONG_DAYS`].
     has_days_left: bool,
 }
 
@@ -265,6 +275,9 @@ impl DeltaUpdate<'_> {
                 before.id = self.random_uuid();
             }
             let history = self.files.history().await?;
+            if let Some(newer) = settings::read_unless(self.files.store(), Some(self.settings.version.number)).await? {
+                self.settings = Arc::new(newer);
+            }
             let (mut change, failed) = self.change_of(table, &history, &before).await;
             change.columns = new_columns(table, &before, table.columns(self.files.schema()))?;
             let mut report = DeltaReport {
@@ -272,7 +285,7 @@ impl DeltaUpdate<'_> {
                 added: change.added.len(),
                 removed: change.removed.len(),
             };
-            let has_days_left = change.new_cold_days == NEW_COLD_DAYS;
+            let has_days_left = change.long_days == LONG_DAYS;
             if change.columns.is_some()
                 || report.added + report.removed > 0
                 || before.needs_checkpoint(self.files.now())
@@ -305,21 +318,24 @@ impl DeltaUpdate<'_> {
         }
         let mut change = DeltaChange::default();
         let mut failed = None;
-        for day in history.all_days() {
+        for day in history.all_days().rev() {
             let mut obsolete = present.remove(&*day.start().to_string()).unwrap_or_default();
             if day.has_old_files() {
                 continue;
             }
-            let mut missing = units(day, table);
+            let suffix = self.suffix(table, day.start());
+            let mut missing = BTreeMap::from_iter(units(day, table).into_iter().map(|(name, unit)| (name + &suffix, unit)));
             let is_new_and_cold =
                 obsolete.is_empty() && missing.values().any(|unit| matches!(unit, Unit::ColdEvents(_)));
-            if is_new_and_cold && change.new_cold_days == NEW_COLD_DAYS {
+            let is_outdated = |name: &&str| name.find(CORRECTED).map_or("", |at| &name[at..]) != suffix;
+            let is_long = is_new_and_cold || obsolete.keys().any(is_outdated);
+            if is_long && change.long_days == LONG_DAYS {
                 continue;
             }
             missing.retain(|name, _| obsolete.remove(name.as_str()).is_none());
             match self.files_of(table, day.start(), missing).await {
                 Ok(mut added) => {
-                    change.new_cold_days += usize::from(is_new_and_cold);
+                    change.long_days += usize::from(is_long);
                     change.added.append(&mut added);
                     change.removed.extend(obsolete.into_values().flatten().cloned());
                 }
@@ -329,6 +345,12 @@ impl DeltaUpdate<'_> {
         // Days that history no longer has.
         change.removed.extend(present.into_values().flat_map(BTreeMap::into_values).flatten().cloned());
         (change, failed)
+    }
+
+    /// Returns the end of the names of a day's units.
+    fn suffix(&self, table: DeltaTable, day: DayStart) -> String {
+        let digest = self.settings.copy_digest(&(day.time()..day.end()));
+        if digest == 0 || table == DeltaTable::Raw { String::new() } else { format!("{CORRECTED}{digest:016x}") }
     }
 
     /// Returns the files of these units, and writes those that do not exist yet.
@@ -345,7 +367,7 @@ impl DeltaUpdate<'_> {
                 _ if self.written.contains_key(&key) => {}
                 Unit::Rows(source) => {
                     // Reading the segments takes longer than writing both tables.
-                    let (rows, receipts) = encode::rows(self.files, &source).await?;
+                    let (rows, receipts) = encode::rows(self.files, &self.settings, &source, day).await?;
                     self.write(DeltaTable::Rows, &name, rows).await?;
                     self.write(DeltaTable::Receipts, &name, vec![receipts]).await?;
                 }
@@ -354,12 +376,12 @@ impl DeltaUpdate<'_> {
                     self.written.insert(key.clone(), [file].into());
                 }
                 Unit::Events(segment) => {
-                    self.write(table, &name, vec![encode::events(self.files, &segment).await?]).await?
+                    self.write(table, &name, vec![encode::events(self.files, &self.settings, &segment).await?]).await?
                 }
                 Unit::ColdEvents(cold) => {
                     let mut stored = BTreeMap::new();
                     for (at, segment) in cold.iter().enumerate() {
-                        let file = encode::cold_events(self.files, segment, day).await?;
+                        let file = encode::cold_events(self.files, &self.settings, segment, day).await?;
                         stored.extend([self.put_file(table, &name, at, file).await?]);
                     }
                     self.written.insert(key.clone(), stored);

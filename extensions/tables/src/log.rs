@@ -60,7 +60,7 @@ pub(crate) struct DeltaChange {
     pub(crate) added: BTreeMap<String, DeltaEntry>,
     pub(crate) removed: Vec<String>,
     /// Number of days from cold tables that the table has lacked.
-    pub(crate) new_cold_days: usize,
+    pub(crate) long_days: usize,
 }
 
 pub(crate) struct DeltaLog<'a> {

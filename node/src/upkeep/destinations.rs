@@ -4,6 +4,7 @@
 //! export a segment at once, the destination gets the same events with the same ids.
 
 use super::context::TaskContext;
+use super::settings::KnownSettings;
 use crate::committed::commit_snapshot::CommitSnapshot;
 use crate::committed::history::NodeHistory;
 use crate::replication::routing::ShardRouting;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use tidemark_history::export::{Destination, Exporter, ExporterParts, Observer, Step};
 use tidemark_history::store::paths::BucketSegment;
 use tidemark_model::data::blocks::sharding::{ShardCount, page_hash};
+use tidemark_model::owner::Settings;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +21,9 @@ pub(super) struct DestinationTask {
     shards: ShardCount,
     history: Arc<NodeHistory>,
     routing: watch::Receiver<Arc<ShardRouting>>,
+    settings: watch::Receiver<Option<KnownSettings>>,
+    /// Number of the version of the settings that the exporter has.
+    version: Option<u64>,
     exporter: Box<dyn Exporter>,
 }
 
@@ -37,12 +42,16 @@ impl DestinationTask {
             shards: context.config.shards,
             history: Arc::clone(&context.history),
             routing: context.resources.routing.clone(),
+            settings: context.settings.newest.subscribe(),
+            version: None,
             exporter: destination.exporter(parts),
         }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let exporting = async {
+            // Until then, no site is known to be removed.
+            _ = self.settings.wait_for(Option::is_some).await;
             let mut committed = self.history.watch();
             let mut is_outdated = true;
             loop {
@@ -63,14 +72,21 @@ impl DestinationTask {
                 };
                 let has_changed = [committed.has_changed(), self.routing.has_changed()];
                 is_outdated |= has_changed.into_iter().any(|changed| changed.unwrap_or(true));
+                is_outdated |= self.version != Some(self.newest_settings().version.number);
             }
         };
         stop.run_until_cancelled(exporting).await;
     }
 
+    fn newest_settings(&self) -> Arc<Settings> {
+        self.settings.borrow().as_ref().map(|known| Arc::clone(&known.settings)).unwrap_or_default()
+    }
+
     fn update(&mut self, committed: &mut watch::Receiver<Arc<CommitSnapshot>>) {
         let snapshot = Arc::clone(&committed.borrow_and_update());
         let routing = Arc::clone(&self.routing.borrow_and_update());
+        let settings = self.newest_settings();
+        self.version = Some(settings.version.number);
         let shards = self.shards;
         let name = &self.name;
         let is_mine = |segment: &BucketSegment| {
@@ -78,7 +94,7 @@ impl DestinationTask {
             routing.rank(shard) == Some(0)
         };
         if let Some(history) = snapshot.history() {
-            self.exporter.update(history, &is_mine);
+            self.exporter.update(history, &settings, &is_mine);
         }
     }
 }

@@ -5,7 +5,7 @@ mod rules;
 
 use super::context::TaskContext;
 use super::job_contexts::JobContexts;
-use super::pause_after;
+use super::{SettingsCache, pause_after};
 use crate::committed::history::NodeHistory;
 use crate::metrics::NodeMeter;
 use crate::replication::routing::ShardRouting;
@@ -216,11 +216,12 @@ impl DayMaintainer {
     }
 }
 
-/// Calls the publisher after each change of history.
+/// Calls the publisher after each change of history or of the settings of owners.
 pub(super) struct PublisherTask {
     history: Arc<NodeHistory>,
     job_contexts: JobContexts,
     publisher: Arc<dyn Publisher>,
+    settings: Arc<SettingsCache>,
     schema: Arc<Schema>,
     routing: watch::Receiver<Arc<ShardRouting>>,
     meter: NodeMeter,
@@ -233,6 +234,7 @@ impl PublisherTask {
             history: Arc::clone(&context.history),
             job_contexts: context.job_contexts.clone(),
             publisher,
+            settings: Arc::clone(&context.settings),
             schema: Arc::clone(&context.config.schema),
             routing: context.resources.routing.clone(),
             meter: context.meter.clone(),
@@ -243,8 +245,9 @@ impl PublisherTask {
         let mut done = None;
         while !stop.is_cancelled() {
             let current = self.history.catalog().map(|catalog| catalog.current());
+            let current = current.zip(self.settings.known().map(|known| known.settings.version.number));
             let is_done = match (&done, &current) {
-                (Some(done), Some(current)) => Arc::ptr_eq(done, current),
+                (Some((history, version)), Some(current)) => Arc::ptr_eq(history, &current.0) && *version == current.1,
                 _ => false,
             };
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.

@@ -5,6 +5,7 @@ pub mod event_id;
 pub mod event_ref;
 pub mod json;
 pub mod list;
+pub mod personal_names;
 pub mod post;
 pub mod properties;
 pub mod refund;

@@ -18,12 +18,13 @@ use crate::data::schema::{KIND_FIELD, Schema};
 use crate::data::time::EventTime;
 use crate::data::web::canonical::{KeepParams, is_same_site, site_name};
 use prost::Message as _;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_proto::v1;
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 /// Name of the amount of a purchase among the dimensions of rows that are read from a table.
 pub const AMOUNT_FIELD: &str = "event.amount";
@@ -67,15 +68,17 @@ impl HiddenEvents {
 
     /// Returns true if they include an event of their period that has neither dimensions nor an amount.
     pub fn include_bare(&self, kind: &str, url: &str) -> bool {
-        self.amount.unwrap_or(0) == 0
-            && self.filters.iter().all(|Filter { field, predicate }| {
-                let value = match field.dimension() {
-                    None => url,
-                    Some(KIND_FIELD) => kind,
-                    Some(_) => "",
-                };
-                predicate.passes_on(&self.site, value)
-            })
+        self.includes(Some(0), |dimension| match dimension {
+            None => url.into(),
+            Some(KIND_FIELD) => kind.into(),
+            Some(_) => Cow::default(),
+        })
+    }
+
+    /// Returns true if they include an event of their site and period. `text` returns a dimension of the event, or without a name its URL.
+    pub(crate) fn includes<'a>(&self, amount: Option<u64>, text: impl Fn(Option<&str>) -> Cow<'a, str>) -> bool {
+        (self.amount.is_none() || self.amount == amount)
+            && self.filters.iter().all(|Filter { field, predicate }| predicate.passes_on(&self.site, &text(field.dimension())))
     }
 
     /// Returns the dimensions by which stored rows must be divided to tell them from the others.
@@ -103,6 +106,7 @@ pub struct Corrections(Option<Arc<ParsedCorrections>>);
 struct ParsedCorrections {
     wire: v1::Corrections,
     digest: u64,
+    moves_digest: u64,
     hidden: Vec<Arc<HiddenEvents>>,
     moves_by_site: BTreeMap<String, Moves>,
 }
@@ -137,6 +141,7 @@ impl Corrections {
         }
         Ok(Self(Some(Arc::new(ParsedCorrections {
             digest: xxh3_64(&wire.encode_to_vec()),
+            moves_digest: wire.moves.iter().fold(0, |seed, moved| xxh3_64_with_seed(&moved.encode_to_vec(), seed)),
             hidden: hidden.collect::<Result<_, _>>()?,
             moves_by_site: by_site
                 .into_iter()
@@ -149,6 +154,11 @@ impl Corrections {
     /// Returns a number that changes with them; 0 if there are none.
     pub fn digest(&self) -> u64 {
         self.0.as_ref().map_or(0, |parsed| parsed.digest)
+    }
+
+    /// Returns such a number for the moves alone.
+    pub(crate) fn moves_digest(&self) -> u64 {
+        self.0.as_ref().map_or(0, |parsed| parsed.moves_digest)
     }
 
     /// Returns the hidden events of all sites.

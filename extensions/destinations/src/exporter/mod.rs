@@ -7,6 +7,7 @@
 use crate::batch::{Batch, BatchLimits};
 use crate::config::DestinationConfig;
 use crate::destination::SendError;
+use crate::event::ArchivedEvent;
 use crate::segment_events::{ReadError, SegmentEvents};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use tidemark_history::store::StoreError;
 use tidemark_history::store::paths::BucketSegment;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::owner::Settings;
 use tidemark_server::backoff::Backoff;
 use tokio::time::Instant;
 
@@ -38,6 +40,7 @@ const DAMAGED_RETRY: Duration = Duration::from_secs(60);
 pub(crate) struct SegmentExporter {
     config: Arc<DestinationConfig>,
     parts: ExporterParts,
+    settings: Arc<Settings>,
     /// Limits that the service has accepted.
     limits: BatchLimits,
     /// Segments that are exported completely.
@@ -87,7 +90,12 @@ impl ExportError {
 
 #[async_trait::async_trait]
 impl Exporter for SegmentExporter {
-    fn update(&mut self, history: &History, is_mine: &dyn Fn(&BucketSegment) -> bool) {
+    fn update(&mut self, history: &History, settings: &Arc<Settings>, is_mine: &dyn Fn(&BucketSegment) -> bool) {
+        if let Some(current) = self.current.as_mut().filter(|_| settings.removed() != self.settings.removed()) {
+            // A batch that waits for the destination may have events of a site that was just removed.
+            (current.events, current.batch) = (None, None);
+        }
+        self.settings = Arc::clone(settings);
         self.find_backlog(history, is_mine);
     }
 
@@ -102,6 +110,7 @@ impl SegmentExporter {
         Self {
             limits: config.service.limits(),
             config: Arc::new(config),
+            settings: Arc::default(),
             complete: BTreeSet::new(),
             backlog: Vec::new(),
             damaged: BTreeSet::new(),
@@ -291,8 +300,12 @@ impl SegmentExporter {
         let config = Arc::clone(&self.config);
         let limits = self.limits;
         let segment = raw.clone();
+        let settings = Arc::clone(&self.settings);
         let collect = move || {
-            let batch = Batch::collect(&segment, &mut events, &config.filter, &*config.service, limits);
+            let passes = |event: &ArchivedEvent| {
+                config.filter.passes(event) && !settings.is_removed(&String::from_utf8_lossy(&event.fields.site))
+            };
+            let batch = Batch::collect(&segment, &mut events, &passes, &*config.service, limits);
             (events, batch)
         };
         let (events, batch) = tidemark_server::work::run_on_own_thread(collect).await;

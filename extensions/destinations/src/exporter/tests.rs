@@ -77,7 +77,7 @@ impl Archive {
     /// Takes steps until nothing is due. Returns the delays that were asked for, without waiting for them.
     pub(crate) async fn run(&self, exporter: &mut SegmentExporter) -> Vec<Duration> {
         let mut delays = Vec::new();
-        exporter.update(&self.catalog.current(), &|_| true);
+        exporter.update(&self.catalog.current(), &Arc::default(), &|_| true);
         for _ in 0..1_000 {
             match exporter.step().await {
                 Step::Continue => {}
@@ -357,13 +357,13 @@ async fn a_damaged_segment_does_not_hold_up_the_others() {
     archive.store.put(&damaged, "no segment".into()).await.unwrap();
     let server = Server::start(&[], judge_webhook(usize::MAX)).await;
     let (mut exporter, counts) = begin(&archive, &webhook(&server, folder.path(), ""));
-    exporter.update(&archive.catalog.current(), &|_| true);
+    exporter.update(&archive.catalog.current(), &Arc::default(), &|_| true);
     assert_eq!(exporter.step().await, Step::Continue);
     assert_eq!(exporter.step().await, Step::Continue);
     assert_eq!(exporter.step().await, Step::Wait(DAMAGED_RETRY));
     assert_eq!(counts.get(), (20, 0, 0));
     // Its events expire without having been exported.
-    exporter.update(&History::default(), &|_| true);
+    exporter.update(&History::default(), &Arc::default(), &|_| true);
     assert_eq!(counts.get(), (20, 0, 1));
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::time::{BucketStart, Clock};
+use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 
 /// Service that gets committed events.
@@ -25,8 +26,8 @@ pub trait Destination: fmt::Debug + Send + Sync {
 /// Export of one node to one destination.
 #[async_trait]
 pub trait Exporter: Send {
-    /// Finds the segments that wait. `is_mine` selects those of this node.
-    fn update(&mut self, history: &History, is_mine: &dyn Fn(&BucketSegment) -> bool);
+    /// Finds the segments that wait. `is_mine` selects those of this node. Events of the sites that `settings` has removed go nowhere.
+    fn update(&mut self, history: &History, settings: &Arc<Settings>, is_mine: &dyn Fn(&BucketSegment) -> bool);
     /// Exports a part of the oldest segment that waits.
     async fn step(&mut self) -> Step;
 }

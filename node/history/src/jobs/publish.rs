@@ -15,12 +15,13 @@ use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::query::corrections::HiddenEvents;
 use tidemark_proto::v1;
 
 /// Approximate number of rows in memory at once.
 const ROWS_AT_ONCE: u64 = 1_000_000;
 
-/// Keeps something that derives from history up to date. One node of a cluster calls it after each change.
+/// Keeps something that derives from history up to date. One node of a cluster calls it after each change of history or of the settings of owners.
 #[async_trait::async_trait]
 pub trait Publisher: fmt::Debug + Send + Sync {
     /// Follows the current state of history. After an error the node calls it again.
@@ -156,18 +157,21 @@ impl HistoryAccess {
         Ok(ColdEvents::new(plan, parts))
     }
 
-    /// Opens the segments of a source.
+    /// Opens the segments of a source. Its rows lack the hidden events.
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub async fn open(&self, source: &RowSource) -> Result<RowBatches<'_>, JobError> {
+    pub async fn open(&self, source: &RowSource, hidden: &[Arc<HiddenEvents>]) -> Result<RowBatches<'_>, JobError> {
         let loader = &self.context.loader;
-        let groups = match &source.content {
+        let mut groups = match &source.content {
             SourceContent::FiveMinutes(segments) | SourceContent::DayRows(segments) => {
                 by_schema(loader.open(segments).await?)
             }
             SourceContent::Cold(day) => loader.cold_groups(day).await?,
         };
+        for group in &mut groups {
+            group.hidden = hidden.to_vec();
+        }
         let batches = divide_into_batches(&groups, ROWS_AT_ONCE, self.shards()).into_iter();
         Ok(RowBatches { loader, groups, batches })
     }

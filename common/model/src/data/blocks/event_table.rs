@@ -12,6 +12,7 @@ pub use builder::EventTableBuilder;
 pub use more::MoreObject;
 
 use crate::data::blocks::block::ProducerId;
+use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::web::canonical::is_same_site;
 use crate::data::web::visits::is_mark;
@@ -118,8 +119,24 @@ impl EventTable {
         })
     }
 
-    /// Removes from an event what leads to a person: the visitor, the properties, and the time within its bucket.
-    pub fn make_anonymous(&mut self, at: usize) {
+    /// Returns the position of a text, and adds it if it is new. This searches all texts.
+    fn text_id(&mut self, text: String) -> u32 {
+        let position = self.texts.iter().position(|known| *known == text).unwrap_or_else(|| {
+            self.texts.push(text);
+            self.texts.len() - 1
+        });
+        position as u32
+    }
+
+    /// Removes from an event what leads to a person: the visitor, the properties, the site's own dimensions, and the time within its bucket.
+    pub fn make_anonymous(&mut self, at: usize, schema: &Schema) {
+        for dimension in schema.added_dimensions() {
+            if let Some(text) = self.dimensions[dimension].get_mut(at) {
+                *text = 0;
+            }
+        }
+        let more = MoreObject::without_dimensions(&self.texts[self.more[at] as usize]);
+        self.more[at] = self.text_id(more);
         self.visitor[at] = 0;
         self.properties[at] = 0;
         self.time_ms[at] =

@@ -109,6 +109,17 @@ impl SegmentRows {
         self.site.is_empty() && self.facts.is_empty()
     }
 
+    /// Keeps only these rows, which ascend. All texts and facts stay.
+    pub(crate) fn select(&mut self, rows: &[u32]) {
+        for column in [&mut self.site, &mut self.url].into_iter().chain(&mut self.dimensions) {
+            *column = rows.iter().map(|&row| column[row as usize]).collect();
+        }
+        self.bucket = rows.iter().map(|&row| self.bucket[row as usize]).collect();
+        for measure in &mut self.measures {
+            measure.select(rows);
+        }
+    }
+
     /// Converts frames to rows of `schema`.
     ///
     /// Dimensions that a frame lacks are not set in its rows, and measures that it lacks are empty. Facts with the same site, start and shard are

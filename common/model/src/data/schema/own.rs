@@ -104,6 +104,11 @@ impl Schema {
         self.column_rank(name)
     }
 
+    /// Returns the positions of the dimensions that are no defaults.
+    pub fn added_dimensions(&self) -> impl Iterator<Item = usize> {
+        (0..self.dimensions.len()).filter(|&at| !DEFAULT_DIMENSIONS.contains(&self.dimensions[at].as_str()))
+    }
+
     /// Returns true if the name is among the [`own_defaults`](Self::own_defaults).
     pub fn is_own_default(&self, name: &str) -> bool {
         self.own_defaults.iter().any(|own| own == name)

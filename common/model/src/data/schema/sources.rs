@@ -42,7 +42,7 @@ pub enum DimensionSource<'a> {
     Kind,
     /// The minute of their time. Only raw events have it.
     Minute,
-    /// The dimension of this name among those that their schema lacks. Only raw events have these.
+    /// The dimension of this name among those that their schema lacks.
     More(&'a str),
 }
 

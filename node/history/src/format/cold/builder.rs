@@ -1,11 +1,11 @@
 //! Collects events into a slice.
 
-use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count};
+use super::slice::{DIMENSIONS, Events, KIND, Slice, SliceHead, URL, Visitors, field_count, more_field};
 use foldhash::fast::RandomState;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::blocks::event_table::EventTable;
+use tidemark_model::data::blocks::event_table::{EventTable, MoreObject};
 use tidemark_model::data::blocks::hot_keys::salted_page;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
@@ -14,6 +14,7 @@ use tidemark_model::data::frames::frame::SiteFacts;
 use tidemark_model::data::frames::rows::order_by;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+use tidemark_model::data::web::visits::is_mark;
 
 const UNKNOWN: u32 = u32::MAX;
 
@@ -75,6 +76,10 @@ impl FieldColumn {
         Self { texts, ids: Vec::new() }
     }
 
+    fn id(&self, event: usize) -> u32 {
+        self.ids.get(event).copied().unwrap_or(0)
+    }
+
     /// Returns the texts that `len` events use, ascending, and the position of each event's text. Without a choice there are no positions.
     fn ranked(mut self, len: usize) -> (Vec<String>, Vec<u32>) {
         let mut is_used = vec![false; self.texts.len()];
@@ -110,6 +115,7 @@ pub(crate) struct SliceBuilder {
     facts: BTreeMap<BucketStart, SiteFacts>,
     newest_event_ms: Option<i64>,
     capped: u64,
+    lacks_more: bool,
 }
 
 impl SliceBuilder {
@@ -123,6 +129,7 @@ impl SliceBuilder {
             facts: BTreeMap::new(),
             newest_event_ms: None,
             capped: 0,
+            lacks_more: false,
         }
     }
 
@@ -134,7 +141,8 @@ impl SliceBuilder {
     pub(crate) fn push_events(&mut self, table: &EventTable, events: &[u32], ids: &mut TextIds) {
         let before = self.buckets.len();
         let events = || events.iter().map(|&event| event as usize);
-        let texts = [&table.url, &table.kind].into_iter().chain(&table.dimensions);
+        let more = self.fields.len() - 1;
+        let texts = [&table.url, &table.kind].into_iter().chain(&table.dimensions).chain([&table.more]);
         for (field, (column, texts)) in self.fields.iter_mut().zip(texts).enumerate() {
             if texts.is_empty() || events().all(|event| texts[event] == 0) {
                 continue;
@@ -145,6 +153,9 @@ impl SliceBuilder {
                 let salt = if field == URL { table.salt[event].checked_sub(1) } else { None };
                 let id = match salt {
                     Some(salt) => column.texts.intern(&salted_page(text(), salt as u32)),
+                    None if field == more => {
+                        ids.get_or_insert(texts[event], || column.texts.intern(&MoreObject::lasting(text())))
+                    }
                     None => ids.get_or_insert(texts[event], || {
                         // Values that are too long are not set, as in memory.
                         let is_too_long = field >= DIMENSIONS && text().len() > MAX_DIMENSION_BYTES;
@@ -196,6 +207,7 @@ impl SliceBuilder {
             self.add_facts(bucket, facts);
         }
         self.capped |= slice.head.capped;
+        self.lacks_more |= slice.head.lacks_more && slice.head.events > 0;
     }
 
     /// Adds the numbers of late, duplicate and rejected events.
@@ -211,18 +223,42 @@ impl SliceBuilder {
         self.facts.entry(bucket).or_default();
     }
 
-    /// Removes a visitor from all events. Returns their number.
-    pub(crate) fn forget(&mut self, visitor: u64) -> u64 {
-        let mut events = 0;
-        for (hash, bucket) in
-            self.visitors.iter_mut().zip(&self.buckets).filter(|(hash, _)| **hash == visitor)
-        {
-            // The exact time may be that of this visitor.
-            self.newest_event_ms.take_if(|time| *time < bucket.end().as_unix_ms());
-            *hash = 0;
-            events += 1;
+    /// Removes a visitor, and the site's own dimensions, from the visitor's events. Returns their number.
+    ///
+    /// A mark has no visitor, but the dimensions of a view and the time of the next one. So a mark in the visitor's buckets loses its values, too,
+    /// if it equals one of these events. If its view is in another slice, it loses those that no other visitor has here.
+    pub(crate) fn forget(&mut self, visitor: u64, schema: &Schema) -> u64 {
+        let kinds = &self.fields[KIND];
+        let (marks, others): (Vec<usize>, Vec<usize>) =
+            (0..self.buckets.len()).partition(|&at| self.visitors[at] == 0 && is_mark(kinds.texts.get(kinds.id(at))));
+        let (events, others): (Vec<usize>, Vec<usize>) =
+            others.into_iter().partition(|&at| self.visitors[at] == visitor);
+        let buckets = BTreeSet::from_iter(events.iter().map(|&at| self.buckets[at]));
+        let views = BTreeSet::from_iter(events.iter().map(|&at| self.texts_but_kind(at)));
+        let (equal, near): (Vec<usize>, Vec<usize>) = (marks.into_iter())
+            .filter(|&at| buckets.contains(&self.buckets[at]))
+            .partition(|&at| views.contains(&self.texts_but_kind(at)));
+        for field in schema.added_dimensions().map(|at| DIMENSIONS + at).chain([more_field(schema)]) {
+            let column = &mut self.fields[field];
+            let shared = BTreeSet::from_iter(others.iter().map(|&at| column.id(at)));
+            let unshared = Vec::from_iter(near.iter().filter(|&&at| !shared.contains(&column.id(at))));
+            for &at in events.iter().chain(&equal).chain(unshared) {
+                if let Some(id) = column.ids.get_mut(at) {
+                    *id = 0;
+                }
+            }
         }
-        events
+        for &at in &events {
+            // The exact time may be that of this visitor.
+            self.newest_event_ms.take_if(|time| *time < self.buckets[at].end().as_unix_ms());
+            self.visitors[at] = 0;
+        }
+        events.len() as u64
+    }
+
+    fn texts_but_kind(&self, event: usize) -> Vec<u32> {
+        let fields = self.fields.iter().enumerate().filter(|&(field, _)| field != KIND);
+        fields.map(|(_, column)| column.id(event)).collect()
     }
 
     /// Removes the events and facts of some buckets.
@@ -242,11 +278,11 @@ impl SliceBuilder {
 
     /// Returns the slice; `None` if it has neither events nor facts.
     pub(crate) fn finish(self) -> Option<Slice> {
-        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped } = self;
+        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped, lacks_more } = self;
         let len = buckets.len();
         let first = *buckets.iter().chain(facts.keys()).min()?;
         let last = *buckets.iter().chain(facts.keys()).max()?;
-        let mut head = SliceHead { day, first, last, events: len, visitors: Visitors::Hashes(0), capped };
+        let mut head = SliceHead { day, first, last, events: len, visitors: Visitors::Hashes(0), capped, lacks_more };
         let offsets: Vec<u32> = buckets.iter().map(|&bucket| head.offset_of(bucket)).collect();
         count_events(&head, &offsets, newest_event_ms, &mut facts);
 

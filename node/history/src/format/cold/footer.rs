@@ -4,7 +4,7 @@
 //! thousand sites, and any site takes one more request.
 
 use super::builder::LocalDay;
-use super::slice::{SliceHead, URL, Visitors, after_buckets, field_count};
+use super::slice::{SliceHead, URL, Visitors, after_buckets, field_count, more_field};
 use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -141,6 +141,9 @@ pub(super) struct SliceMessage {
     /// Fields with sketches of the visitors of each key.
     #[prost(uint32, repeated, tag = "17")]
     pub(super) sketched_fields: Vec<u32>,
+    /// Without it, `keys` may end before the field of the dimensions outside the schema.
+    #[prost(bool, tag = "18")]
+    has_more: bool,
 }
 
 impl SliceMessage {
@@ -165,6 +168,7 @@ impl SliceMessage {
             has_pseudonyms: matches!(head.visitors, Visitors::Pseudonyms(_)),
             seed: if let Visitors::Numbers(seed) = head.visitors { Some(seed) } else { None },
             capped: head.capped,
+            has_more: !head.lacks_more,
             ..Self::default()
         }
     }
@@ -196,6 +200,7 @@ impl SliceMessage {
             events: self.events as usize,
             visitors,
             capped: self.capped,
+            lacks_more: !self.has_more,
         })
     }
 }
@@ -467,12 +472,16 @@ impl SectionIndex {
     /// Decodes the index of the section with these bytes of the file.
     pub(super) fn decode(bytes: &[u8], section: &Range<u64>, schema: &Schema) -> Result<Self, FormatError> {
         let decode = || {
-            let message = IndexMessage::decode(bytes).ok()?;
+            let mut message = IndexMessage::decode(bytes).ok()?;
+            for slice in message.slices.iter_mut().filter(|slice| slice.keys.len() == more_field(schema)) {
+                // The empty text takes no chunk.
+                slice.keys.push(slice.events.min(1));
+            }
             let mut lists = Lists::default();
             let slices = message.slices.iter().map(|slice| lists.place(slice, field_count(schema)));
             let slices = slices.collect::<Option<_>>()?;
             let summary = match &message.summary {
-                Some(summary) => Some(lists.place_summary(summary, field_count(schema))?),
+                Some(summary) => Some(lists.place_summary(summary, more_field(schema))?),
                 None => None,
             };
             let mut chunks = HashMap::with_capacity_and_hasher(message.chunks.len(), RandomState::default());

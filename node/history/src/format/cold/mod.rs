@@ -10,6 +10,8 @@
 //! Its events refer to them by position, and its totals have a row for each. The columns of a large slice are *packed*: a scan reads the events
 //! that it has selected, and no others. Small slices share blocks, which are compressed as a whole.
 //!
+//! The dimensions outside the schema are one further field, whose text has all of them. So their names need no limit that sites would share.
+//!
 //! Invariants:
 //! * A checksum protects every byte that is read, and no input causes a panic.
 //! * Totals, summaries, stories and copies are a function of the events.

@@ -8,13 +8,14 @@
 
 use super::footer::{Chunk, ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
-use super::slice::{DIMENSIONS, KIND, URL, Visitors};
+use super::slice::{DIMENSIONS, KIND, URL, Visitors, has_totals, more_field};
 use super::stories::{BYLINE, VIEW};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
-use tidemark_model::data::schema::{Aggregate, DimensionSource, Measure, is_ad_hoc};
+use tidemark_model::data::events::personal_names::is_personal;
+use tidemark_model::data::schema::{Aggregate, DimensionSource, MORE_PREFIX, Measure, is_ad_hoc};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_model::data::web::canonical::site_name;
@@ -104,6 +105,8 @@ pub struct ColdPlan {
     pub(super) slices_without_pages: BTreeSet<(usize, usize)>,
     /// Ascending. The table has them all.
     pub(super) fields: Vec<NamedField>,
+    /// Names of the request like `more.plan`. If there are any, the last field stands for them: rows differ in them, and later filters test them.
+    pub(super) own_names: Vec<String>,
     /// The table has the input of each.
     pub(super) measures: Vec<PlannedMeasure>,
     pub(super) allowance: Allowance,
@@ -121,7 +124,14 @@ impl ColdFooter {
     pub fn plan(&self, request: Arc<ColdRequest>) -> ColdPlan {
         let schema = self.schema();
         let mut dimensions = Vec::new();
+        let mut own_names = Vec::new();
         for name in request.dimensions() {
+            if let DimensionSource::More(sent_as) = schema.dimension_source(name)
+                && name.starts_with(MORE_PREFIX)
+                && !is_personal(sent_as)
+            {
+                own_names.push(name.to_owned());
+            }
             let field = Field::Dimension(name.to_owned());
             dimensions.extend(self.field_position(&field).map(|position| (position, field)));
         }
@@ -133,7 +143,13 @@ impl ColdFooter {
             let is_named = is_grouped || !predicates.is_empty() || (field == URL && request.pages.is_some());
             is_named.then_some(NamedField { field, name, predicates, is_grouped })
         };
-        let fields = std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named).collect();
+        let mut fields = Vec::from_iter(std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named));
+        fields.extend((!own_names.is_empty()).then(|| NamedField {
+            field: more_field(schema),
+            name: Field::Dimension(MORE_PREFIX.to_owned()),
+            predicates: Vec::new(),
+            is_grouped: true,
+        }));
         let measures = request.measures.iter().filter(|measure| schema.has_input(measure));
         let measures = measures
             .map(|measure| PlannedMeasure {
@@ -146,6 +162,7 @@ impl ColdFooter {
             sites: self.requested_sites(&request),
             slices_without_pages: BTreeSet::new(),
             fields,
+            own_names,
             measures,
             request,
             allowance: Allowance::default(),
@@ -248,6 +265,7 @@ impl ColdPlan {
         request.packs_pages
             && (request.sought_pages.is_empty() || self.listed_pages().is_none())
             && self.measures.len() == request.measures.len()
+            && self.own_names.is_empty()
             && self.fields.len() == 1 + request.dimensions().len()
     }
 
@@ -261,6 +279,11 @@ impl ColdPlan {
 
     pub(super) fn predicates(&self, field: usize) -> &[Predicate] {
         self.fields.iter().find(|named| named.field == field).map_or(&[][..], |named| &named.predicates)
+    }
+
+    /// Returns the fields that are one name of the request each.
+    pub(super) fn stored_fields(&self) -> &[NamedField] {
+        &self.fields[..self.fields.len() - usize::from(!self.own_names.is_empty())]
     }
 
     pub(super) fn url_field(&self) -> Option<&NamedField> {
@@ -369,7 +392,7 @@ impl ColdPlan {
         }
         let named = match self.fields.as_slice() {
             [] => return Some(Source::SiteTotals),
-            [only] if only.field != KIND => only,
+            [only] if has_totals(only.field, self.footer.schema()) => only,
             _ => return None,
         };
         let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
@@ -393,7 +416,7 @@ impl ColdPlan {
         measure: &PlannedMeasure,
     ) -> Option<usize> {
         let [named] = &self.fields[..] else { return None };
-        let has_totals = named.field != KIND && slice.totals.is_some() && measure.totals.is_some();
+        let has_totals = has_totals(named.field, self.footer.schema()) && slice.totals.is_some() && measure.totals.is_some();
         // The nodes of other shards may read the events instead.
         let has_all_events =
             self.request.shards.is_none() || (named.field == URL && section_plan.is_unsalted);

@@ -3,6 +3,7 @@
 pub(super) mod event_rows;
 mod events;
 mod filters;
+mod own_values;
 mod rows;
 mod selection;
 mod stories;
@@ -16,6 +17,7 @@ use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use filters::{PassingTexts, SharedFilters};
+use own_values::OwnValues;
 use rows::SiteRows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,7 +75,8 @@ impl ColdPlan {
     /// Returns the schema of the frames. If it would have no measure, it has the first one of the table, without values.
     fn schema(&self) -> Schema {
         let schema = self.footer.schema();
-        let dimensions = self.fields.iter().filter_map(|named| named.name.dimension()).map(str::to_owned);
+        let dimensions = self.stored_fields().iter().filter_map(|named| named.name.dimension());
+        let dimensions = dimensions.map(str::to_owned).chain(self.own_names.iter().cloned());
         let unread = schema.measures().first().filter(|_| self.measures.is_empty());
         // The name of the unread measure may have another meaning in the request.
         let unread = unread.map(|measure| Measure { name: String::new(), ..measure.clone() });
@@ -81,9 +84,10 @@ impl ColdPlan {
     }
 
     /// Notes the names of the request that the table lacks. Those of the schema usually [read as empty](is_ad_hoc).
-    fn note_lacking_names(&self, facts: &mut PartialFacts) {
+    fn note_lacking_names(&self, lacks_more: bool, facts: &mut PartialFacts) {
         let request = &self.request;
         let mut names = self.footer.schema().names_without_column(request.dimensions(), &request.measures);
+        names.retain(|name| lacks_more || !self.own_names.iter().any(|own| own == name));
         // Beside another new measure that reaches back, a 0 would look like a number: revenue beside purchases.
         let is_backfilled = self.measures.iter().any(|measure| measure.totals.is_none());
         names.retain(|name| is_backfilled || is_ad_hoc(name));
@@ -91,7 +95,7 @@ impl ColdPlan {
             (request.spans.first(), request.spans.last(), names.is_empty())
         {
             facts.note_gap_with(Cause::NotKept, format!(
-                "{} to {} (UTC) has no raw events left for {}: ask for later days; only what the schema had then is kept longer",
+                "{} to {} (UTC) has no raw events left for {}: ask for later days",
                 DayStart::of(first.first),
                 DayStart::of(last.last),
                 names.join(" and "),
@@ -107,18 +111,20 @@ pub(super) struct ScanOutput<'a> {
     frames_memory: MemoryMeter,
     /// Without the frames.
     rows: ColdRows,
+    /// A slice was written without the dimensions outside the schema.
+    lacks_more: bool,
 }
 
 impl<'a> ScanOutput<'a> {
     pub(super) fn new(plan: &'a ColdPlan) -> Self {
         let frames = FrameBuilder::new(Arc::new(plan.schema()), plan.footer.shards(), None);
-        Self { plan, frames, frames_memory: plan.allowance.meter(), rows: ColdRows::default() }
+        Self { plan, frames, frames_memory: plan.allowance.meter(), rows: ColdRows::default(), lacks_more: false }
     }
 
     pub(super) fn finish(mut self) -> Result<ColdRows, SegmentError> {
         self.plan.check()?;
         if !self.rows.facts.from_tables.is_empty() {
-            self.plan.note_lacking_names(&mut self.rows.facts);
+            self.plan.note_lacking_names(self.lacks_more, &mut self.rows.facts);
         }
         Ok(ColdRows { frames: self.frames.finish().into_iter().map(Arc::new).collect(), ..self.rows })
     }
@@ -177,6 +183,7 @@ pub(super) struct ScanState<'a> {
     passes: BTreeMap<usize, PassingTexts>,
     /// Positions among the texts of URLs, once they are needed.
     salted_pages: Option<Vec<u32>>,
+    own_values: Option<OwnValues>,
 }
 
 impl<'a> ScanState<'a> {
@@ -190,6 +197,7 @@ impl<'a> ScanState<'a> {
             site_facts: BTreeMap::new(),
             passes: BTreeMap::new(),
             salted_pages: None,
+            own_values: None,
         }
     }
 }
@@ -226,6 +234,7 @@ impl SiteScan<'_, '_> {
             self.add_facts(slice)?;
         }
         let Some(source) = plan.source(slice) else { return Ok(()) };
+        output.lacks_more |= slice.head.lacks_more;
         let facts = &mut output.rows.facts;
         self.note(slice, source, facts)?;
         match (source, &slice.totals) {
@@ -342,7 +351,7 @@ impl SiteScan<'_, '_> {
                 field.checked_sub(DIMENSIONS).map_or("moved page", |at| &dimensions[at])
             ));
         }
-        let named = self.plan.fields.iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
+        let named = self.plan.stored_fields().iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
         let capped = named.filter(|&dimension| slice.head.is_capped(dimension));
         facts.capped.extend(capped.map(|dimension| dimensions[dimension].clone()));
 
@@ -413,10 +422,11 @@ impl SiteScan<'_, '_> {
             return Ok(());
         }
         let mut texts = Vec::new();
-        for named in &self.plan.fields {
+        for named in self.plan.stored_fields() {
             texts.push(self.texts_of_rows(named.field)?);
         }
-        std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(self.site, &texts, builder);
+        let own = self.state.own_values.take().unwrap_or_default();
+        std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(self.site, &texts, &own.by_name, builder);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 use super::footer::IndexedSlice;
 use super::plan::ColdPlan;
 use super::section::SectionReader;
-use super::slice::{DIMENSIONS, Events, KIND, URL};
+use super::slice::{DIMENSIONS, Events, KIND, URL, more_field};
 use crate::format::{FetchedRanges, SegmentError};
 use bytes::Bytes;
 use std::sync::Arc;
@@ -95,6 +95,7 @@ impl DecodedSlice<'_> {
         };
         let url = text_column(URL)?;
         let kind = text_column(KIND)?;
+        let more = text_column(more_field(stored))?;
         let dimensions = schema.dimensions().iter().map(|name| match stored.dimension_index(name) {
             Some(at) => text_column(DIMENSIONS + at),
             None => Ok(Vec::new()),
@@ -114,6 +115,7 @@ impl DecodedSlice<'_> {
             visitor: selected.iter().map(visitor).collect(),
             dimensions,
             values: values.collect(),
+            more,
             ..EventTable::default()
         })
     }

@@ -20,8 +20,18 @@ pub(super) const KIND: usize = 1;
 /// Position of the first dimension.
 pub(super) const DIMENSIONS: usize = 2;
 
-pub(super) fn field_count(schema: &Schema) -> usize {
+/// Returns the position of the last field, which has the [dimensions outside the schema](tidemark_model::data::blocks::event_table::MoreObject::lasting).
+pub(super) fn more_field(schema: &Schema) -> usize {
     DIMENSIONS + schema.dimensions().len()
+}
+
+pub(super) fn field_count(schema: &Schema) -> usize {
+    more_field(schema) + 1
+}
+
+/// Returns true if the totals of a slice have numbers for the keys of a field.
+pub(super) fn has_totals(field: usize, schema: &Schema) -> bool {
+    field != KIND && field != more_field(schema)
 }
 
 /// Description of a slice, as the index has it.
@@ -36,6 +46,8 @@ pub(crate) struct SliceHead {
     pub(crate) visitors: Visitors,
     /// Bitmap of the dimensions in which the writer has stored values as `(other)`. New slices keep all values.
     pub(super) capped: u64,
+    /// The writer has dropped the dimensions outside the schema. New slices keep them.
+    pub(super) lacks_more: bool,
 }
 
 const _: () = assert!(tidemark_model::data::schema::MAX_DIMENSIONS <= u64::BITS as usize);
@@ -181,6 +193,10 @@ impl Slice {
 
     /// Replaces the events by their totals.
     pub(crate) fn drop_events(&mut self, schema: &Schema) {
+        if let Some(events) = self.events.as_mut().filter(|_| self.head.events > 0) {
+            self.keys[more_field(schema)] = vec![String::new()];
+            events.keys[more_field(schema)].clear();
+        }
         self.totals = Totals::of(self, schema).or(self.totals.take());
         self.events = None;
     }

@@ -49,7 +49,8 @@ impl<'a> Summary<'a> {
         if with_totals == 0 || pages.len() <= names_per_slice {
             return None;
         }
-        let fields = if with_totals > 1 { slices[0].keys.len() } else { URL + 1 };
+        // The last field has no totals.
+        let fields = if with_totals > 1 { slices[0].keys.len() - 1 } else { URL + 1 };
         let sums: Vec<FieldSums> = (0..fields).map(|field| FieldSums::new(field, slices, chunks)).collect();
 
         let names_per_measure = (with_totals * names_per_slice).min(MAX_NAMES);

@@ -3,7 +3,7 @@
 pub(super) mod buckets;
 pub(super) mod visitors;
 
-use super::slice::{Events, KIND, Slice, URL, Visitors};
+use super::slice::{has_totals, Events, KIND, Slice, URL, Visitors};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
@@ -29,8 +29,8 @@ pub(super) struct Totals(pub(super) Vec<MeasureTotals>);
 pub(super) struct MeasureTotals {
     /// One row.
     pub(super) site: MeasureColumn,
-    /// By field and key: a count, a sum, or a number of distinct visitors. The first page of a hot URL has the visitors of all its pages. Kinds and
-    /// distributions have only zeros.
+    /// By field and key: a count, a sum, or a number of distinct visitors. The first page of a hot URL has the visitors of all its pages. Kinds,
+    /// dimensions outside the schema and distributions have only zeros.
     pub(super) by_key: Vec<Vec<u64>>,
 }
 
@@ -116,7 +116,7 @@ impl Adder<'_> {
         let of_field = |(field, keys): (usize, &Vec<String>)| {
             let mut totals = vec![0; keys.len()];
             match totals.as_mut_slice() {
-                _ if field == KIND => {}
+                _ if !has_totals(field, self.schema) => {}
                 [only] => *only = all,
                 totals => add(field, totals),
             }
@@ -134,7 +134,7 @@ impl Adder<'_> {
             all = batch.iter().fold(all, |sum, &(_, amount)| sum.saturating_add(amount));
             for (field, (sums, keys)) in by_key.iter_mut().zip(&self.events.keys).enumerate() {
                 match &mut sums[..] {
-                    _ if field == KIND => {}
+                    _ if !has_totals(field, self.schema) => {}
                     [only] => *only = all,
                     sums => add_by_key(&batch, keys, sums),
                 }
@@ -196,7 +196,7 @@ mod tests {
         let first = BucketStart::containing(EventTime::from_unix_ms(1_773_144_000_000));
         let day = LocalDay::of(first, &Calendar::default());
         let slice = Slice {
-            head: SliceHead { day, first, last: first, events: 3, visitors: Visitors::Hashes(3), capped: 0 },
+            head: SliceHead { day, first, last: first, events: 3, visitors: Visitors::Hashes(3), capped: 0, lacks_more: false },
             keys: vec![
                 vec!["/".to_owned()],
                 [OTHER_REQUEST, "view", "visit_continued"].map(str::to_owned).into(),

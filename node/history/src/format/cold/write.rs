@@ -8,7 +8,7 @@ use super::footer::{
 };
 use super::rare::RareEvents;
 use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts};
-use super::slice::{Events, KIND, Slice, URL, field_count};
+use super::slice::{Events, KIND, Slice, URL, field_count, has_totals};
 use super::stories::{StoryCounter, VIEW, encode_column, publication_field};
 use super::summary::{NAMES_PER_SLICE, Summary};
 use super::totals::buckets::BucketTotals;
@@ -213,7 +213,7 @@ impl SectionWriter {
         }
         let fact_rows = self.push_facts(slice);
         if let Some(totals) = &slice.totals {
-            self.push_totals(totals);
+            self.push_totals(totals, schema);
         }
         let is_packed = slice.events.is_some() && slice.head.events >= self.layout.packed_from_events;
         if is_packed {
@@ -290,11 +290,11 @@ impl SectionWriter {
         rows.len()
     }
 
-    fn push_totals(&mut self, totals: &Totals) {
+    fn push_totals(&mut self, totals: &Totals, schema: &Schema) {
         for (measure, totals) in totals.0.iter().enumerate() {
             self.site_totals[measure].resize(self.site_total_rows as usize + 1);
             self.site_totals[measure].merge_rows(&totals.site, &[self.site_total_rows]);
-            for (field, numbers) in totals.by_key.iter().enumerate().filter(|(field, _)| *field != KIND) {
+            for (field, numbers) in totals.by_key.iter().enumerate().filter(|&(field, _)| has_totals(field, schema)) {
                 self.chunk(Chunk::Field(field as u8, FieldPart::Totals(measure as u8))).extend(numbers);
             }
         }

@@ -78,6 +78,7 @@ impl TableReader<'_> {
             salt: self.integers(group, TableColumn::Salt, spans)?,
             kind: append(&mut texts, self.texts(group, TableColumn::Kind, spans)?),
             visitor: self.integers(group, TableColumn::Visitor, spans)?,
+            more: unless_zeros(append(&mut texts, self.texts(group, TableColumn::More, spans)?)),
             ..EventTable::default()
         };
         for span in spans {

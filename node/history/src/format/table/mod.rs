@@ -130,7 +130,7 @@ impl StoredTable {
         }
         self.to_blocks(path)?;
         for &at in &events {
-            self.events.make_anonymous(at);
+            self.events.make_anonymous(at, &self.schema);
             self.forgotten.insert(at);
         }
         self.update_checksums().map_err(|error| error.unreadable(path))?;

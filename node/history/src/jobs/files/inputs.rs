@@ -18,6 +18,8 @@ use tidemark_model::data::frames::rows::{FactsRow, SegmentRows};
 use tidemark_model::data::frames::shard::{Shard, ShardRules};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
+use tidemark_model::owner::copies::hide_rows;
+use tidemark_model::query::corrections::HiddenEvents;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
@@ -30,11 +32,13 @@ pub(crate) struct InputGroup {
     pub(crate) cold: Vec<(ColdFooter, DayDivision)>,
     /// Approximate number of rows that `cold` yields.
     cold_rows: u64,
+    /// Events that the rows lack. Only for exports.
+    pub(crate) hidden: Vec<Arc<HiddenEvents>>,
 }
 
 impl InputGroup {
     pub(crate) fn new(schema: Arc<Schema>) -> Self {
-        Self { schema, inputs: Vec::new(), cold: Vec::new(), cold_rows: 0 }
+        Self { schema, inputs: Vec::new(), cold: Vec::new(), cold_rows: 0, hidden: Vec::new() }
     }
 
     pub(crate) fn rows(&self) -> u64 {
@@ -116,13 +120,13 @@ impl InputLoader {
         shards: &Range<u32>,
     ) -> Result<LoadedInputs, JobError> {
         let mut loaded = LoadedInputs::default();
-        let inputs = stream::iter(group.inputs.clone()).map(|input| self.load_input(input, shards.clone()));
+        let inputs = stream::iter(group.inputs.clone()).map(|input| self.load_input(input, shards.clone(), group.hidden.clone()));
         let mut inputs = inputs.buffered(self.parallel);
         while let Some(part) = inputs.try_next().await? {
             loaded.add(part);
         }
         for (footer, day_rows) in &group.cold {
-            loaded.add(self.cold(footer, day_rows, shards).await?);
+            loaded.add(self.cold(footer, day_rows, shards, group.hidden.clone()).await?);
         }
         Ok(loaded)
     }
@@ -144,10 +148,11 @@ impl InputLoader {
         footer: &ColdFooter,
         day_rows: &DayDivision,
         shards: &Range<u32>,
+        hidden: Vec<Arc<HiddenEvents>>,
     ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
-        let request = ColdRequest { shards, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
+        let request = ColdRequest { shards, hidden, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
         let mut part = LoadedPart { of_days: true, ..LoadedPart::default() };
         for frame in self.segment_store.cold_rows(footer, request).await?.frames {
             let start_of = |site: &str| day_rows.start_of(site, frame.start());
@@ -161,12 +166,20 @@ impl InputLoader {
         Ok(part)
     }
 
-    async fn load_input(&self, input: SegmentInput, shards: Range<u32>) -> Result<LoadedPart, JobError> {
+    async fn load_input(&self, input: SegmentInput, shards: Range<u32>, hidden: Vec<Arc<HiddenEvents>>) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let wanted = shards.clone().filter_map(|shard| count.shard(shard)).collect();
-        let selection = Selection { shards: Some(wanted), ..input.selection };
+        let mut selection = Selection { shards: Some(wanted), ..input.selection };
+        for name in hidden.iter().flat_map(|hidden| hidden.dimensions()) {
+            if !selection.dimensions.iter().any(|selected| selected == name) {
+                selection.dimensions.push(name.to_owned());
+            }
+        }
         let mut rows = self.segment_store.rows(&input.footer, &selection).await?;
         Ok(work::run_on_own_thread(move || {
+            if !hidden.is_empty() {
+                hide_rows(&mut rows, &hidden);
+            }
             rows.facts.retain(|facts| shards.contains(&facts.shard.get()));
             let keep = |_: BucketStart, shard: ShardId| shards.contains(&shard.get());
             let buckets = rows.to_buckets(count, Some(&keep)).into_iter().map(Arc::new).collect();

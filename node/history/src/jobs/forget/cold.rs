@@ -193,6 +193,6 @@ fn without_visitor(
     let slice = section.slice(position)?;
     let mut builder = SliceBuilder::new(schema, slice.head.day);
     builder.push_slice(&slice);
-    let events = builder.forget(visitor);
+    let events = builder.forget(visitor, schema);
     Ok(builder.finish().map(|slice| (slice, events)))
 }

@@ -1,10 +1,10 @@
 //! Forget: removes one visitor from the stored events.
 //!
-//! In a table the events stay, so that they still count, but without visitor, properties, id and exact time. Marks of visits have no visitor. Those of a
+//! In a table the events stay, so that they still count, but without visitor, properties, own dimensions, id and exact time. Marks of visits have no visitor. Those of a
 //! visitor are found by their times, which are the times of the views that made them.
 //!
 //! Invariants:
-//! * All counts, sums and distributions stay. So do the identities of blocks: a late copy of a block never counts again.
+//! * All counts, sums and distributions stay, except those by own dimensions. So do the identities of blocks: a late copy of a block never counts again.
 //! * A replacement takes effect for a whole day, in its raw and its cold tables. An interrupted run leaves finished days and unreferenced objects, and the next one does the rest.
 
 mod cold;

@@ -1,6 +1,8 @@
 //! The column `more` of a table: the dimensions and values of an event that the schema lacks, as JSON.
 
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
+use crate::data::events::event::MAX_DIMENSION_BYTES;
+use crate::data::events::personal_names::is_personal;
 use crate::data::schema::{MORE_NAMES, Schema, join_more_names};
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
@@ -31,6 +33,24 @@ impl MoreObject {
     /// Returns the number of a value.
     pub fn value(&self, name: &str) -> Option<u64> {
         self.0.get(VALUES)?.get(name)?.as_u64()
+    }
+
+    /// Returns the part of an entry that outlasts the raw events: the dimensions, except those with personal names. An anonymous day could not
+    /// forget these.
+    pub fn lasting(text: &str) -> String {
+        let Self(mut more) = Self::parse(text).unwrap_or_default();
+        let Some(Value::Object(mut dimensions)) = more.remove(DIMENSIONS) else { return String::new() };
+        dimensions.retain(|name, value| {
+            !is_personal(name) && value.as_str().is_some_and(|value| value.len() <= MAX_DIMENSION_BYTES)
+        });
+        dimensions.sort_keys();
+        if dimensions.is_empty() { String::new() } else { json!({ DIMENSIONS: dimensions }).to_string() }
+    }
+
+    /// Returns an entry without its dimensions.
+    pub(super) fn without_dimensions(text: &str) -> String {
+        let Self(more) = Self::parse(text).unwrap_or_default();
+        more.get(VALUES).map(|values| json!({ VALUES: values }).to_string()).unwrap_or_default()
     }
 }
 

@@ -189,7 +189,7 @@ impl SiteScan<'_, '_> {
         field: usize,
         keys: &[u32],
     ) -> Result<Vec<u32>, SegmentError> {
-        let texts = self.section.keys(slice, field)?;
+        let texts = self.row_keys(slice, field)?;
         Ok(self.state.rows.rows_by_first_field(span, &gather(&texts, keys)))
     }
 
@@ -224,7 +224,7 @@ impl SiteScan<'_, '_> {
         let is_divided = span.is_none();
         let KeyRuns { keys, buckets, counts } = events.runs(self.section, grouped, is_divided)?;
         let texts_by_key: Vec<_> =
-            grouped.iter().map(|&field| self.section.keys(slice, field)).collect::<Result<_, _>>()?;
+            grouped.iter().map(|&field| self.row_keys(slice, field)).collect::<Result<_, _>>()?;
         let counts = match (span, counts) {
             (Some(span), Some(counts)) => {
                 let columns =

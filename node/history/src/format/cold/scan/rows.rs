@@ -98,7 +98,7 @@ impl<'a> SiteRows<'a> {
         new
     }
 
-    /// Returns a row for each of these texts of the request's first field, which ascend. Only an export groups by further fields: they are not set.
+    /// Returns a row for each of these texts of the request's first field. Only an export groups by further fields: they are not set.
     pub(super) fn rows_by_first_field(&mut self, span: usize, texts: &[u32]) -> Vec<u32> {
         if self.keys.len() == 1 {
             return self.first_rows(span, texts);
@@ -261,7 +261,8 @@ impl<'a> SiteRows<'a> {
     }
 
     /// Adds the rows to frames. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
-    pub(super) fn finish(mut self, site: &str, texts: &[(KnownTexts, u32)], builder: &mut FrameBuilder<'_>) {
+    /// `own_texts` has those of each dimension outside the schema.
+    pub(super) fn finish(mut self, site: &str, texts: &[(KnownTexts, u32)], own_texts: &[Vec<String>], builder: &mut FrameBuilder<'_>) {
         for (column, pending) in self.measures() {
             column.finish(pending);
         }
@@ -273,6 +274,8 @@ impl<'a> SiteRows<'a> {
         }
         let mut columns: Vec<TextColumn<'_>> =
             texts.iter().zip(&ids).map(|((texts, _), rows)| TextColumn { texts, rows }).collect();
+        let own_ids = grouped.next().unwrap_or_default();
+        columns.extend(own_texts.iter().map(|texts| TextColumn { texts, rows: &own_ids }));
         let no_url = vec![String::new()];
         let zeros = vec![0; len];
         let has_urls = self.plan.url_field().is_some();

@@ -2,18 +2,22 @@
 //!
 //! The two sort a day in different ways, so comparing them row by row would read one of them again and again. A fingerprint is a sum of hashes
 //! of events, which depends neither on their order nor on their files. Each dimension and value has a sum of its own, because some parts may lack
-//! its column.
+//! its column. The site's own dimensions are not compared for marks: in a part, `forget` can only guess those of a visitor.
 
 use super::{DIMENSIONS, KIND, Slice, URL, made_up_hash as mix};
 use crate::format::scan::ColumnNames;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tidemark_model::data::blocks::event_table::EventTable;
+use tidemark_model::data::blocks::event_table::{EventTable, MoreObject};
 use tidemark_model::data::blocks::hot_keys::salted_page;
 use tidemark_model::data::frames::dictionary::hash_text;
-use tidemark_model::data::schema::Schema;
+use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::visits::is_mark;
+
+/// Name of the last field in a list of differences.
+const MORE: &str = "dimensions outside the schema";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct HashSum {
@@ -54,11 +58,11 @@ impl Fingerprint {
                 [text(URL, event), text(KIND, event), events.listed_visitor(event)],
             )
         }));
-        for (at, name) in schema.dimensions().iter().enumerate() {
-            self.dimensions
-                .entry(name.clone())
-                .or_default()
-                .add(&identities, all.clone().map(|event| text(DIMENSIONS + at, event)));
+        let marks = Vec::from_iter(slice.keys[KIND].iter().map(|kind| is_mark(kind)));
+        let more = (!slice.head.lacks_more).then_some(MORE);
+        for (at, name) in schema.dimensions().iter().map(String::as_str).chain(more).enumerate() {
+            let cells = all.clone().map(|event| (text(DIMENSIONS + at, event), marks[events.key(KIND, event)]));
+            self.add_dimension(name, &identities, cells);
         }
         for (name, column) in schema.values().iter().zip(&events.values) {
             self.values.entry(name.clone()).or_default().add(&identities, column.iter().copied());
@@ -72,6 +76,11 @@ impl Fingerprint {
             Some(salt) => hash_text(&salted_page(&table.texts[table.url[event] as usize], salt as u32)),
             None => hashes[table.url[event] as usize],
         };
+        let mut lasting = BTreeMap::new();
+        for &id in &table.more {
+            lasting.entry(id).or_insert_with(|| hash(&MoreObject::lasting(&table.texts[id as usize])));
+        }
+        let marks = Vec::from_iter(table.kind.iter().map(|&kind| is_mark(&table.texts[kind as usize])));
         let mut first = 0;
         for site in table.site.chunk_by(|a, b| a == b) {
             let own = by_site.entry(table.texts[site[0] as usize].clone()).or_default();
@@ -81,8 +90,10 @@ impl Fingerprint {
             }));
             for (name, column) in names.dimensions.iter().zip(&table.dimensions) {
                 let cells = column.iter().skip(first).map(|&id| hashes[id as usize]);
-                own.dimensions.entry(name.clone()).or_default().add(&identities, cells);
+                own.add_dimension(name, &identities, cells.zip(marks[first..].iter().copied()));
             }
+            let cells = table.more.iter().skip(first).map(|id| lasting[id]);
+            own.add_dimension(MORE, &identities, cells.zip(marks[first..].iter().copied()));
             for (name, column) in names.values.iter().zip(&table.values) {
                 own.values
                     .entry(name.clone())
@@ -116,6 +127,13 @@ impl Fingerprint {
         names
     }
 
+    /// Adds the hash of each event's text. Each comes with the information whether the event is a mark.
+    fn add_dimension(&mut self, name: &str, identities: &[u64], cells: impl Iterator<Item = (u64, bool)>) {
+        let is_own = !DEFAULT_DIMENSIONS.contains(&name);
+        let cells = cells.map(|(cell, is_mark)| if is_own && is_mark { 0 } else { cell });
+        self.dimensions.entry(name.to_owned()).or_default().add(identities, cells);
+    }
+
     /// Returns the hash of each event.
     fn add_identities(&mut self, events: impl Iterator<Item = (BucketStart, [u64; 3])>) -> Vec<u64> {
         let identities: Vec<u64> = events
@@ -140,5 +158,9 @@ impl Slice {
 }
 
 fn hash_all(texts: &[String]) -> Vec<u64> {
-    texts.iter().map(|text| if text.is_empty() { 0 } else { hash_text(text) }).collect()
+    texts.iter().map(|text| hash(text)).collect()
+}
+
+fn hash(text: &str) -> u64 {
+    if text.is_empty() { 0 } else { hash_text(text) }
 }

@@ -7,7 +7,7 @@ use super::buckets::{add_up, is_worth_sketches};
 use crate::format::SegmentError;
 use crate::format::cold::footer::{Chunk, IndexedSlice};
 use crate::format::cold::section::SectionReader;
-use crate::format::cold::slice::{DIMENSIONS, Slice};
+use crate::format::cold::slice::{more_field, DIMENSIONS, Slice};
 use std::sync::Arc;
 use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::measure::unique::EXACT_MAX;
@@ -31,7 +31,7 @@ pub(in crate::format::cold) fn sketched_fields(slice: &Slice, schema: &Schema) -
         visitors.map(|&count| (count as usize).min(EXACT_MAX) * size_of::<u64>()).sum()
     };
     let mut fields = Vec::from_iter(
-        (DIMENSIONS..slice.keys.len()).filter(|&field| (2..=MAX_KEYS).contains(&slice.keys[field].len())),
+        (DIMENSIONS..more_field(schema)).filter(|&field| (2..=MAX_KEYS).contains(&slice.keys[field].len())),
     );
     fields.sort_by_cached_key(|&field| bytes(field));
     let mut room = MAX_BYTES_PER_EVENT * slice.head.events;
