@@ -38,7 +38,7 @@ mod tests;
 pub use admission::MemoryError;
 pub use api::extension::{CoordinatorApi, Extension, ExtensionError, FixedKind, FixedSetting};
 pub use api::http::params::{Pairs, set_once};
-pub use api::http::{ProxyPath, ProxyPathError, read_body_within};
+pub use api::http::{MailedLink, ProxyPath, ProxyPathError, read_body_within};
 pub use api::sign_outs::SignOutReplica;
 pub use config::{ConfigError, CoordinatorConfig};
 pub use metrics::CoordinatorMetrics;

@@ -16,6 +16,8 @@ pub struct Sites {
     origins: BTreeMap<String, AllowedOrigins>,
     /// Sites that accept [`SANDBOX_ORIGIN`] too. It names no host, so it does not replace their own pages.
     sandboxed: BTreeSet<String>,
+    /// Sites that owners have added. Their origins do not replace their own pages.
+    added: BTreeSet<String>,
     /// True while a site is removed. Its servers may still send events.
     has_removed: bool,
 }
@@ -23,7 +25,7 @@ pub struct Sites {
 /// Origins whose pages may send events of a site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum AllowedOrigins {
-    /// The site's own pages, with and without `www.`, over HTTP and HTTPS, on any port.
+    /// The pages of the site's host and its subdomains, over HTTP and HTTPS, on any port.
     Own,
     Named(BTreeSet<String>),
     Any,
@@ -48,7 +50,7 @@ impl std::error::Error for SiteError {}
 impl Sites {
     /// Parses lines of `site` or `site=origin`. Several origins of a site need several lines; `site=*` allows any.
     ///
-    /// Events of a site without origins are accepted from its own pages, with or without `www.`. `site=null` adds sandboxed frames.
+    /// Events of a site without origins are accepted from its own host and its subdomains. `site=null` adds sandboxed frames.
     ///
     /// # Errors
     /// The first invalid line.
@@ -76,7 +78,7 @@ impl Sites {
                 }
             }
         }
-        Ok(Self { origins: sites, sandboxed, has_removed: false })
+        Ok(Self { origins: sites, sandboxed, added: BTreeSet::new(), has_removed: false })
     }
 
     /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed site. A site that is here already keeps its origins.
@@ -87,6 +89,7 @@ impl Sites {
         let mut all = self.clone();
         all.has_removed = lines.lines().any(str::is_empty);
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
+        all.added.extend(added.origins.keys().filter(|site| self.known(site).is_none()).cloned());
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
         all
     }
@@ -112,22 +115,42 @@ impl Sites {
         exact.or_else(|| self.names().find(|name| canonical::is_host_of(site, name)))
     }
 
+    /// Returns the site of a page that names none: that of its host, or else of the nearest domain above it.
+    pub(crate) fn for_host(&self, host: &str) -> Option<&str> {
+        let above = self.names().filter(|site| self.has_own_pages(site) && is_subdomain(host, site));
+        self.known(host).or_else(|| above.max_by_key(|site| site.len()))
+    }
+
+    /// Returns true if the site's host and its subdomains may send its events.
+    fn has_own_pages(&self, site: &str) -> bool {
+        self.added.contains(site)
+            || matches!(self.origins.get(site), Some(AllowedOrigins::Own | AllowedOrigins::Any))
+    }
+
+    fn includes(&self, site: &str, origins: &AllowedOrigins, origin: &str, host: Option<&str>) -> bool {
+        let is_listed = match origins {
+            AllowedOrigins::Any => true,
+            AllowedOrigins::Named(all) => all.contains(origin),
+            AllowedOrigins::Own => false,
+        };
+        is_listed
+            || host.is_some_and(|host| canonical::is_host_of(host, site) || is_subdomain(host, site))
+                && self.has_own_pages(site)
+    }
+
     /// Reports if pages of this origin may send events of a site; `false` for unknown sites. `origin` is in the form of browsers.
     pub(crate) fn allow(&self, site: &str, origin: &str) -> bool {
         self.origins
             .get(site)
-            .is_some_and(|origins| origins.include(site, origin, web_host(origin).as_deref()))
+            .is_some_and(|origins| self.includes(site, origins, origin, web_host(origin).as_deref()))
             || (origin == SANDBOX_ORIGIN && self.sandboxed.contains(site))
     }
 
-    /// Returns true if a host has pages of the site. If any origin may send its events, these are its subdomains.
+    /// Returns true if a host has pages of the site. A subdomain that is a site of its own has none, unless it is named.
     pub(crate) fn has_host(&self, site: &str, host: &str) -> bool {
         canonical::is_host_of(host, site)
-            || match self.origins.get(site) {
-                Some(AllowedOrigins::Named(all)) => all.iter().any(|origin| origin_host(origin) == host),
-                Some(AllowedOrigins::Any) => is_subdomain(host, site),
-                Some(AllowedOrigins::Own) | None => false,
-            }
+            || matches!(self.origins.get(site), Some(AllowedOrigins::Named(all)) if all.iter().any(|origin| origin_host(origin) == host))
+            || (is_subdomain(host, site) && self.for_host(host) == Some(site))
     }
 
     /// Returns true if a site may have pages on several hosts that can share a cookie.
@@ -153,19 +176,9 @@ impl Sites {
     /// Reports if pages of this origin may send events of any site. A preflight request does not name its site.
     pub(crate) fn any_allows(&self, origin: &str) -> bool {
         let host = web_host(origin);
-        self.origins.iter().any(|(site, origins)| origins.include(site, origin, host.as_deref()))
+        self.origins.iter().any(|(site, origins)| self.includes(site, origins, origin, host.as_deref()))
             || (origin == SANDBOX_ORIGIN && !self.sandboxed.is_empty())
             || host.is_some_and(|host| copies::serves_copies(&host))
-    }
-}
-
-impl AllowedOrigins {
-    fn include(&self, site: &str, origin: &str, host: Option<&str>) -> bool {
-        match self {
-            Self::Any => true,
-            Self::Named(all) => all.contains(origin),
-            Self::Own => host.is_some_and(|host| canonical::is_host_of(host, site)),
-        }
     }
 }
 
@@ -256,6 +269,23 @@ mod tests {
         assert!(!sites.allow("example.org", "https://example.org"), "unknown site");
         let sites = Sites::parse(["www.example.com"]).unwrap();
         assert!(sites.allow("www.example.com", "https://example.com"));
+    }
+
+    #[test]
+    fn subdomains_send_for_their_site_unless_a_file_names_its_origins() {
+        let fixed = Sites::parse(["a.example", "blog.a.example", "c.example=https://c.example"]).unwrap();
+        let sites = fixed.with_added("b.example\nb.example=https://shop.example");
+        for (site, is_allowed) in [("a.example", true), ("b.example", true), ("c.example", false)] {
+            let host = format!("shop.{site}");
+            assert_eq!(sites.allow(site, &format!("https://{host}")), is_allowed, "{site}");
+            assert_eq!(sites.any_allows(&format!("https://{host}")), is_allowed, "{site}");
+            assert_eq!(
+                (sites.has_host(site, &host), sites.for_host(&host)),
+                (is_allowed, is_allowed.then_some(site))
+            );
+        }
+        assert!(!sites.has_host("a.example", "blog.a.example") && !sites.has_subdomains("a.example"));
+        assert_eq!(sites.for_host("m.blog.a.example"), Some("blog.a.example"));
     }
 
     #[test]

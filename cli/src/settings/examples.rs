@@ -47,6 +47,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("visit_content", "utm_content of the visit's first view"),
     ("visit_term", "utm_term of the visit's first view"),
     ("depth_marks", "first and last quarter mark of the text that the reader has just passed, like 0-50"),
+    ("access_log", "name of the imported log that the event comes from"),
     ("visit_entry", "first page of the visit"),
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),

@@ -10,6 +10,7 @@
 pub mod change;
 pub mod copies;
 pub mod correction;
+pub mod links;
 #[cfg(test)]
 mod tests;
 
@@ -191,7 +192,7 @@ impl Settings {
     }
 
     /// Returns the records in effect: all people, and the other records of sites that are not removed.
-    pub fn in_effect(&self) -> impl Iterator<Item = (&v1::OwnerRecord, &Content)> {
+    pub fn in_effect(&self) -> impl Iterator<Item = (&v1::OwnerRecord, &Content)> + Clone {
         let all = self.version.records.iter().filter_map(|record| Some((record, record.content.as_ref()?)));
         all.filter(|(record, content)| {
             !record.is_suspended

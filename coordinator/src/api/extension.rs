@@ -1,7 +1,7 @@
 //! Extensions: parts of other crates that run within a coordinator, such as alerts.
 
 use crate::admission::{MemoryError, Reader};
-use crate::api::http::AppState;
+use crate::api::http::{AppState, MailedLink};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::notes::{exchange_deliveries, exchange_goals};
 use crate::query::{AnswerError, RefreshCache};
@@ -211,12 +211,28 @@ impl CoordinatorApi {
         Some(Arc::clone(&self.0.peers.settings.known()?.settings))
     }
 
-    /// Uses up the secret of an invitation, and returns a token of its person. A person without a name gets this one.
+    /// Uses up the secret of a link, and returns a token of its person. A person without a name gets this one. The address may be empty.
     ///
     /// # Errors
     /// If the link has expired or was used, or the store does not answer.
-    pub fn join<'a>(&'a self, secret: &'a str, name: &'a str) -> BoxFuture<'a, Result<String, ApiError>> {
-        Box::pin(super::http::join(&self.0, secret, name))
+    pub fn join<'a>(
+        &'a self,
+        secret: &'a str,
+        name: &'a str,
+        email: &'a str,
+    ) -> BoxFuture<'a, Result<String, ApiError>> {
+        Box::pin(super::http::join(&self.0, secret, name, email))
+    }
+
+    /// Makes a link for each person with this address, unless the person has just got one. Checks no rights.
+    ///
+    /// # Errors
+    /// If the store does not answer.
+    pub fn links_for_address<'a>(
+        &'a self,
+        email: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<MailedLink>, ApiError>> {
+        Box::pin(super::http::links_for_address(&self.0, email))
     }
 
     /// Sends the body of a `POST /v1/events`, and returns its reply. Checks no rights.

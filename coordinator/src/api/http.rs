@@ -26,7 +26,8 @@ pub(crate) use app_state::AppState;
 pub use body::read_body_within;
 pub(crate) use events::post_as_member;
 pub use proxy_path::{ProxyPath, ProxyPathError};
-pub(crate) use settings::join;
+pub use settings::MailedLink;
+pub(crate) use settings::{join, links_for_address};
 pub(crate) use typed::MAX_FILES;
 
 use crate::cluster::routing::NO_NODES;

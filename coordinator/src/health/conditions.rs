@@ -36,6 +36,12 @@ fn clock(name: &str, ahead_ms: i64, uncertainty: Duration, reference: &str) -> O
     })
 }
 
+fn certificate(name: &str, left_ms: i64) -> Option<Verdict> {
+    let left = Duration::from_millis(left_ms.unsigned_abs());
+    (left_ms > 0 && left < 14 * DAY)
+        .then(|| (Warning, format!("The certificate of {name} ends in {}.", duration(left))))
+}
+
 const SHARDS_NOT_READY: Alert = Alert::ticket("TidemarkShardsNotReady", Warning, 10);
 const SHARD_RESTARTS: Alert = Alert::ticket("TidemarkShardRestarts", Warning, 0);
 const STORE_FAILING: Alert = Alert::ticket("TidemarkStoreFailing", Notice, 15).intermittent();
@@ -131,14 +137,11 @@ pub const CONDITIONS: &[Condition] = &[
         // A status is up to a second older than the report, and more on a busy machine.
         .of_nodes(|node| clock(node.id, node.status.health.as_ref()?.time_ms - node.now_ms, 2 * SECOND, "the coordinator"))
         .of_visit(|visit| each(&visit.clocks_ahead_ms, |name, ahead_ms| clock(name, ahead_ms, visit.clock_uncertainty, "this machine"))),
-    Condition::new("certificate-ends", "The certificate of a member ends within 14 days")
+    Condition::new("certificate-ends", "The certificate of a node ends within 14 days. `doctor` also checks coordinators")
         .remedy("Renew it: members read the new files without a restart.")
-        .of_visit(|visit| {
-            each(&visit.certificates_left_ms, |name, left_ms| {
-                let left = Duration::from_millis(left_ms.unsigned_abs());
-                (left_ms > 0 && left < 14 * DAY).then(|| (Warning, format!("The certificate of {name} ends in {}.", duration(left))))
-            })
-        }),
+        .alert(Alert::ticket("TidemarkCertificateEnds", Warning, 0))
+        .of_nodes(|node| certificate(node.id, node.health.certificate_ends_ms? - node.now_ms))
+        .of_visit(|visit| each(&visit.certificates_left_ms, certificate)),
     Condition::new("certificate-ended", "The certificate of a member has ended")
         .remedy("Renew it: members read the new files without a restart.")
         .of_visit(|visit| {

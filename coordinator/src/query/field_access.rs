@@ -2,9 +2,9 @@
 //!
 //! Invariant: the decision follows from the name alone, so a refusal tells nothing about the events.
 
+use tidemark_model::data::events::personal_names::is_personal;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::{MORE_NAMES, MORE_PREFIX, Schema};
-use tidemark_model::data::events::personal_names::is_personal;
 use tidemark_model::query::Query;
 use tidemark_server::settings::Flag;
 

@@ -181,7 +181,7 @@ impl CheckedQuery {
         self.finish_direct(asker, answer).await
     }
 
-    /// Finishes an answer of the nodes. The few with refunds or odd codes need the layers after all.
+    /// Finishes an answer of the nodes. The few with refunds, several currencies or odd codes need the layers after all.
     async fn finish_direct(
         &self,
         asker: &Asker,
@@ -189,7 +189,7 @@ impl CheckedQuery {
     ) -> Result<Held<v1::Answer>, AnswerError> {
         if (self.is_in_screen && has_odd_codes(self.wire(), &answer.value))
             || pages::splits_codes(asker, self.wire(), &answer.value).await?
-            || revenue::may_have_refunds(asker, self.wire(), &mut answer.value).await?
+            || revenue::may_be_wrong(asker, self.wire(), &mut answer.value).await?
         {
             drop(answer);
             return Box::pin(self.compose(asker, &[])).await;

@@ -37,8 +37,14 @@ pub(super) async fn in_rows(
         return Ok(Found::default());
     }
     let scratch = asker.job().lease(rows.regrouped_bytes())?;
-    let corrections =
-        run_in_place(scratch.bytes(), || Corrections::find(rows.page_rows(asker.calendars()), facts));
+    let page_rows = rows.page_rows(asker.calendars());
+    let mut corrections = run_in_place(scratch.bytes(), || Corrections::find(page_rows, facts));
+    if let Some(site) = page_rows.query.site.only().filter(|_| corrections.has_undated_pages()) {
+        let source = FactSource::new(site, asker.schema(), asker.calendar(site), asker.now());
+        if let Some(stories) = Box::pin(agreement::load(asker, &source, Fact::PublishedAt)).await? {
+            corrections = run_in_place(scratch.bytes(), || corrections.with_stories(&stories, page_rows));
+        }
+    }
     drop(scratch);
     add_names(asker, by_page, corrections).await
 }

@@ -23,6 +23,13 @@ use tokio::sync::Mutex;
 const DIVISOR: NonZeroU32 = NonZeroU32::new(4).unwrap();
 const MAX_PARTS: u32 = 256;
 
+#[derive(Debug)]
+struct FunnelEvents {
+    /// Those of each step, and then those of each overlap.
+    events: Vec<StepEvents>,
+    overlaps: Vec<[usize; 2]>,
+}
+
 /// Counts of some days.
 #[derive(Default)]
 struct Counted {
@@ -78,6 +85,11 @@ pub(super) async fn answer(
     }
     let mut events = StepEvents::for_steps(asked, &stored_steps, asker.schema());
     let page_gaps = list_pages(asker, &mut events, &query.range()).await?;
+    let overlaps = funnel::overlaps(&stored_steps);
+    for &[earlier, later] in &overlaps {
+        events.push(events[earlier].shared_with(&events[later]));
+    }
+    let events = FunnelEvents { events, overlaps };
 
     let name = format!("funnel from {} {events:?}", query.from);
     let counted =
@@ -125,7 +137,7 @@ async fn list_pages(
 async fn count_days(
     asker: &Asker,
     query: &Query,
-    steps: &[StepEvents],
+    steps: &FunnelEvents,
 ) -> Result<Loaded<Counted>, AnswerError> {
     let days = funnel::days(query)?;
     let name = format!("day of a funnel {steps:?}");
@@ -152,7 +164,7 @@ async fn count_days(
 /// `parts` is the number of parts that the previous day needed. Its lock lets one day read at a time.
 async fn count_day(
     asker: &Asker,
-    steps: &[StepEvents],
+    steps: &FunnelEvents,
     day: &Range<EventTime>,
     parts: &Mutex<NonZeroU32>,
 ) -> Result<Loaded<Counted>, AnswerError> {
@@ -170,14 +182,14 @@ async fn count_day(
 
 async fn count_parts(
     asker: &Asker,
-    steps: &[StepEvents],
+    steps: &FunnelEvents,
     day: &Range<EventTime>,
     parts: NonZeroU32,
 ) -> Result<Counted, AnswerError> {
     let mut counted = Counted::default();
     for part in VisitorPart::divide(parts) {
         let mut plans = Vec::new();
-        for step in steps {
+        for step in &steps.events {
             plans.push(asker.plan(&step.moments_query(day, part))?);
         }
         let asking: Vec<_> = plans
@@ -193,8 +205,9 @@ async fn count_parts(
         }
         let scratch = asker.job().lease(3 * bytes)?;
         let mut counts = counted.counts;
+        let overlaps = steps.overlaps.clone();
         let walking = asker.job().compute(bytes, move |_| {
-            counts.add_visitors(&Vec::from_iter(replies.iter().map(|reply| &reply.value.partial)));
+            counts.add_visitors(&Vec::from_iter(replies.iter().map(|reply| &reply.value.partial)), &overlaps);
             drop(scratch);
             counts
         });

@@ -1,4 +1,4 @@
-//! The layer for refunds.
+//! The layer for refunds and currencies.
 
 use super::goal_pattern::stored_pattern;
 use super::{Asker, add_gaps, is_lasting, pages};
@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use tidemark_model::plan::Plan;
 use tidemark_model::query::MAX_PART_LIMIT;
 use tidemark_model::query::partial::ASK_FOR_LESS;
+use tidemark_model::query::stories::currencies::MixedCurrencies;
 use tidemark_model::query::stories::revenue::{
     NetRevenue, Sales, has_numbers, may_have_sales, purchase_goal, sales_queries, sold_kinds,
 };
@@ -40,7 +41,25 @@ pub(super) async fn answer(
         answer = subtract(asker, &net).await?;
     }
     add_temporary_gaps(&mut answer, &probed);
+    if let Some(mixed) = Box::pin(mixed_currencies(asker, &plan.wire, &mut answer)).await? {
+        let by_row = pages::ask(asker, &mixed.by_row()).await?;
+        add_temporary_gaps(&mut answer, &by_row);
+        mixed.clear(&mut answer, &by_row);
+    }
     Ok(answer)
+}
+
+/// Returns `None` unless an answer has revenue, and its range has several currencies.
+async fn mixed_currencies<'q>(
+    asker: &Asker,
+    query: &'q v1::Query,
+    answer: &mut v1::Answer,
+) -> Result<Option<MixedCurrencies<'q>>, AnswerError> {
+    let Some(mixed) = MixedCurrencies::for_answer(query, answer, asker.schema()) else { return Ok(None) };
+    let probe = mixed.probe();
+    let probed = pages::ask(asker, &probe).await?;
+    add_temporary_gaps(answer, &probed);
+    Ok((!MixedCurrencies::find(&probe, &probed).is_empty()).then_some(mixed))
 }
 
 /// Returns the sales that decide which refunds lower a goal. Adds the gaps of the search to `probed`.
@@ -95,8 +114,8 @@ async fn find_sold_kinds(
     Ok(kinds)
 }
 
-/// Returns true if the answer of the nodes may have added refunds to the revenue.
-pub(super) async fn may_have_refunds(
+/// Returns true if the answer of the nodes may have added refunds to the revenue, or several currencies.
+pub(super) async fn may_be_wrong(
     asker: &Asker,
     query: &v1::Query,
     answer: &mut v1::Answer,
@@ -106,7 +125,7 @@ pub(super) async fn may_have_refunds(
     };
     let probed = probe(asker, &net).await?;
     add_temporary_gaps(answer, &probed);
-    Ok(has_numbers(&probed))
+    Ok(has_numbers(&probed) || Box::pin(mixed_currencies(asker, query, answer)).await?.is_some())
 }
 
 /// Returns the rows and the gaps of both probes as one answer.

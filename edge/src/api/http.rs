@@ -222,7 +222,7 @@ impl AppState {
         }
     }
 
-    /// Returns a site as `--sites` spells it. The hashes of its visitors depend on the spelling.
+    /// Returns a site as `--sites` spells it. A tracker without `data-site` names its host, which may be a subdomain. The hashes of its visitors depend on the spelling.
     pub(super) fn site(&self, site: &str) -> Result<String, ApiError> {
         let site = canonical::site_spelling(site).map_err(|reason| {
             refusal::malformed(format!(
@@ -230,7 +230,7 @@ impl AppState {
                 reason.name()
             ))
         })?;
-        self.sites.get().known(&site).map(str::to_owned).ok_or_else(refusal::unknown_site)
+        self.sites.get().for_host(&site).map(str::to_owned).ok_or_else(refusal::unknown_site)
     }
 
     /// Reports if the browser asks not to be tracked, and the edge complies.

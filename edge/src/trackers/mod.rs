@@ -143,7 +143,7 @@ impl TrackerRequest<'_> {
 
     /// Returns the site of the first of these pages that has one, or of the page that sent the request, or the only site.
     fn implied_site(&self, pages: &[&str]) -> Option<String> {
-        let site = pages.iter().chain([&self.referer]).find_map(|page| self.sites.known(&host_of(page)?));
+        let site = pages.iter().chain([&self.referer]).find_map(|page| self.sites.for_host(&host_of(page)?));
         site.or(self.sites.only_site()).map(str::to_owned)
     }
 }

@@ -12,6 +12,7 @@
 mod config;
 mod delivery;
 pub mod detection;
+mod link_route;
 mod metrics;
 mod most_read;
 mod owner_mails;
@@ -64,7 +65,7 @@ impl Extension for Alerts {
         let metrics = AlertMetrics::new(&mut api.registry());
         let mut tasks = Vec::new();
         for alert in &self.configs {
-            let deliveries = Delivery::all_of(alert, &Connections::default(), &metrics)?;
+            let deliveries = Delivery::for_alert(alert, &Connections::default(), &metrics)?;
             tasks.push(AlertTask::new(alert, api.clone(), deliveries, shutdown));
         }
         if let Some(server) = self.mail_server.clone() {
@@ -78,6 +79,7 @@ impl Extension for Alerts {
         }
         Ok(route::routes(statuses)
             .merge(test_route::routes(api, &self.configs))
+            .merge(link_route::routes(api, self.mail_server.as_ref()))
             .merge(most_read::routes(api)))
     }
 

@@ -37,7 +37,7 @@ impl MailServer {
         senders.map(drop).map_err(|error| format!("mail_server or mail_from is invalid: {error}"))
     }
 
-    fn to(&self, to: Vec<String>) -> EmailDestination {
+    pub(crate) fn to(&self, to: Vec<String>) -> EmailDestination {
         EmailDestination { smtp: self.smtp.clone(), from: self.from.clone(), to }
     }
 
@@ -74,7 +74,7 @@ impl MailServer {
                 if schedule.is_time(&api, &alert)
                     && *is_on_duty.get_or_init(|| api.is_on_duty(Self::DUTY)).await
                 {
-                    match Delivery::all_of(&alert, &connections, &metrics) {
+                    match Delivery::for_alert(&alert, &connections, &metrics) {
                         Ok(deliveries) => schedule.send(&api, &alert, deliveries).await,
                         Err(error) => {
                             tracing::warn!(site = alert.site, %error, "cannot send an owner's mail")

@@ -77,7 +77,7 @@ fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
     let mut registry = Registry::default();
     let metrics = AlertMetrics::new(&mut registry);
     let alert = AlertConfig { destinations: vec![destination.clone()], ..alert() };
-    let deliveries = Delivery::all_of(&alert, &Connections::default(), &metrics).unwrap();
+    let deliveries = Delivery::for_alert(&alert, &Connections::default(), &metrics).unwrap();
     let start = |delivery| DeliveryQueue::start(delivery, &CancellationToken::new());
     (deliveries.into_iter().map(start).collect(), registry)
 }

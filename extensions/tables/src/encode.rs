@@ -9,17 +9,21 @@ use tidemark_history::jobs::JobError;
 use tidemark_history::jobs::publish::{HistoryAccess, RowBatch, RowSource};
 use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId, page_hash};
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::owner::Settings;
 use tidemark_proto::v1;
 use tidemark_server::work;
 
 /// Returns the events of a table or raw segment, without forgotten ones.
-pub(crate) async fn events(files: &HistoryAccess, settings: &Arc<Settings>, segment: &v1::Segment) -> Result<DeltaFile, JobError> {
+pub(crate) async fn events(
+    files: &HistoryAccess,
+    settings: &Arc<Settings>,
+    segment: &v1::Segment,
+) -> Result<DeltaFile, JobError> {
     let blocks = files.blocks(segment).await?;
     let mut writer = EventsWriter::new(files.schema(), Arc::clone(settings))?;
     let shards = files.shards();
@@ -55,7 +59,12 @@ pub(crate) async fn rows(
     day: DayStart,
 ) -> Result<(Vec<DeltaFile>, DeltaFile), JobError> {
     let period = if source.is_by_day() { "1d" } else { "5m" };
-    let mut encoder = RowsEncoder { schema: Arc::clone(files.schema()), settings: Arc::clone(settings), period, ..RowsEncoder::default() };
+    let mut encoder = RowsEncoder {
+        schema: Arc::clone(files.schema()),
+        settings: Arc::clone(settings),
+        period,
+        ..RowsEncoder::default()
+    };
     let mut batches = files.open(source, &settings.hidden_in(&(day.time()..day.end()))).await?;
     while let Some(batch) = batches.load_next().await? {
         encoder = work::run_on_own_thread(move || encoder.push(&batch).map(|()| encoder)).await?;
@@ -86,7 +95,9 @@ fn fine_shards() -> ShardCount {
 impl RowsEncoder {
     /// Adds the rows of a range of shards.
     fn push(&mut self, batch: &RowBatch) -> Result<(), WriteError> {
-        for ((site, bucket, _), facts) in batch.facts.iter().filter(|((site, ..), _)| !self.settings.is_removed(site)) {
+        for ((site, bucket, _), facts) in
+            batch.facts.iter().filter(|((site, ..), _)| !self.settings.is_removed(site))
+        {
             self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
         }
         let parts: Vec<FramePart<'_>> = batch.frames.iter().map(|frame| part(frame)).collect();

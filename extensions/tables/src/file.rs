@@ -339,7 +339,13 @@ impl EventsWriter {
     pub(crate) fn new(schema: &Arc<Schema>, settings: Arc<Settings>) -> Result<Self, WriteError> {
         let columns = events_columns(schema);
         let file = FileWriter::new(columns.iter().map(|(column, _)| column))?;
-        Ok(Self { file, columns, events: EventTableBuilder::new(Arc::clone(schema)), schema: Arc::clone(schema), settings })
+        Ok(Self {
+            file,
+            columns,
+            events: EventTableBuilder::new(Arc::clone(schema)),
+            schema: Arc::clone(schema),
+            settings,
+        })
     }
 
     pub(crate) fn push_blocks(&mut self, blocks: &[v1::Block], shards: ShardCount) -> Result<(), WriteError> {

@@ -239,7 +239,12 @@ impl Tables {
         Box::pin(async move {
             let mut reports: BTreeMap<DeltaTable, DeltaReport> = BTreeMap::new();
             loop {
-                let mut update = DeltaUpdate { files, settings: Arc::default(), written: BTreeMap::new(), has_days_left: false };
+                let mut update = DeltaUpdate {
+                    files,
+                    settings: Arc::default(),
+                    written: BTreeMap::new(),
+                    has_days_left: false,
+                };
                 let mut failed = None;
                 for &table in &self.0 {
                     match update.run(table).await {
@@ -275,7 +280,9 @@ impl DeltaUpdate<'_> {
                 before.id = self.random_uuid();
             }
             let history = self.files.history().await?;
-            if let Some(newer) = settings::read_unless(self.files.store(), Some(self.settings.version.number)).await? {
+            if let Some(newer) =
+                settings::read_unless(self.files.store(), Some(self.settings.version.number)).await?
+            {
                 self.settings = Arc::new(newer);
             }
             let (mut change, failed) = self.change_of(table, &history, &before).await;
@@ -324,7 +331,8 @@ impl DeltaUpdate<'_> {
                 continue;
             }
             let suffix = self.suffix(table, day.start());
-            let mut missing = BTreeMap::from_iter(units(day, table).into_iter().map(|(name, unit)| (name + &suffix, unit)));
+            let mut missing =
+                BTreeMap::from_iter(units(day, table).into_iter().map(|(name, unit)| (name + &suffix, unit)));
             let is_new_and_cold =
                 obsolete.is_empty() && missing.values().any(|unit| matches!(unit, Unit::ColdEvents(_)));
             let is_outdated = |name: &&str| name.find(CORRECTED).map_or("", |at| &name[at..]) != suffix;
@@ -350,7 +358,11 @@ impl DeltaUpdate<'_> {
     /// Returns the end of the names of a day's units.
     fn suffix(&self, table: DeltaTable, day: DayStart) -> String {
         let digest = self.settings.copy_digest(&(day.time()..day.end()));
-        if digest == 0 || table == DeltaTable::Raw { String::new() } else { format!("{CORRECTED}{digest:016x}") }
+        if digest == 0 || table == DeltaTable::Raw {
+            String::new()
+        } else {
+            format!("{CORRECTED}{digest:016x}")
+        }
     }
 
     /// Returns the files of these units, and writes those that do not exist yet.
@@ -376,7 +388,12 @@ impl DeltaUpdate<'_> {
                     self.written.insert(key.clone(), [file].into());
                 }
                 Unit::Events(segment) => {
-                    self.write(table, &name, vec![encode::events(self.files, &self.settings, &segment).await?]).await?
+                    self.write(
+                        table,
+                        &name,
+                        vec![encode::events(self.files, &self.settings, &segment).await?],
+                    )
+                    .await?
                 }
                 Unit::ColdEvents(cold) => {
                     let mut stored = BTreeMap::new();

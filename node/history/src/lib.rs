@@ -24,6 +24,7 @@ pub mod deliveries;
 pub mod erasures;
 pub mod export;
 pub mod format;
+pub mod imported_logs;
 pub mod jobs;
 pub mod reader;
 pub mod regions;

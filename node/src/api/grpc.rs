@@ -44,6 +44,7 @@ use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::data::web::canonical::KeepParams;
 use tidemark_refused::{Keeper, KeeperService};
 use tidemark_server::log_throttle::LogThrottle;
+use tidemark_server::net::tls::MemberTls;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) orders: WaitingOrders,
     pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) tls: Option<MemberTls>,
     pub(crate) metrics: NodeMeter,
     pub(crate) timeout: Duration,
     pub(crate) overloaded: LogThrottle,

@@ -98,6 +98,7 @@ const INGEST_CALLS: &[Call] = &[
 
 const EDGE_CALLS: &[Call] = &[
     Call::new("ListSites", Requirement::INGEST),
+    Call::new("ExchangeLogs", Requirement::INGEST),
     Call::new("CheckIn", Requirement::INGEST),
     Call::stream("Relay", Requirement::INGEST),
     Call::stream("Receive", Requirement::INGEST),

@@ -163,6 +163,7 @@ impl RunningParts {
         let TaskContext { config, clock, resources, history, meter, .. } = &self.context;
         Services::new(Inner {
             calendars: config.calendars.clone(),
+            tls: parts.tls.clone(),
             id: config.id.clone(),
             view: parts.membership.view(),
             peers: Arc::clone(&router.peers),

@@ -247,7 +247,9 @@ impl PublisherTask {
             let current = self.history.catalog().map(|catalog| catalog.current());
             let current = current.zip(self.settings.known().map(|known| known.settings.version.number));
             let is_done = match (&done, &current) {
-                (Some((history, version)), Some(current)) => Arc::ptr_eq(history, &current.0) && *version == current.1,
+                (Some((history, version)), Some(current)) => {
+                    Arc::ptr_eq(history, &current.0) && *version == current.1
+                }
                 _ => false,
             };
             // One node does this for the cluster. If two do, the work of one is wasted, without further harm.

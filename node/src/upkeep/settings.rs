@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::jobs::{self, JobContext};
 use tidemark_history::store::Store;
-use tidemark_history::{settings, site_records};
+use tidemark_history::{imported_logs, settings, site_records};
 use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_model::owner::{Content, Settings, change, only_site};
 use tidemark_proto::v1;
@@ -177,6 +177,7 @@ async fn erase_due(node: &TaskContext, context: &JobContext) -> Result<(), Box<d
         site_records::delete_all::<v1::Note>(store, &site).await?;
         site_records::delete_all::<v1::Goal>(store, &site).await?;
         site_records::delete_all::<v1::SharedLink>(store, &site).await?;
+        imported_logs::delete_all(store, &site).await?;
         settings::change(store, node.history.new_attempt(), |version| {
             change::end_erasure(version, &site, now)
         })

@@ -4,6 +4,7 @@ use futures::future::join_all;
 use std::time::Duration;
 use tidemark_client::ClientTls;
 use tidemark_model::data::time::EventTime;
+use tidemark_server::net::tls::certificate_end;
 use tokio::net::TcpStream;
 
 /// Certificate that a member presents.
@@ -29,7 +30,5 @@ async fn certificate(name: String, address: &str, tls: &ClientTls) -> Option<Mem
     let stream = TcpStream::connect(address).await.ok()?;
     let stream = tls.connect(host, stream).await.ok()?;
     let shown = stream.get_ref().1.peer_certificates()?.first()?;
-    let (_, parsed) = x509_parser::parse_x509_certificate(shown).ok()?;
-    let not_after = EventTime::from_unix_ms(parsed.validity().not_after.timestamp().checked_mul(1_000)?);
-    Some(MemberCertificate { subject: name, not_after })
+    Some(MemberCertificate { subject: name, not_after: certificate_end(shown)? })
 }

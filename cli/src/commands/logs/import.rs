@@ -14,9 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Dialer, open};
 use tidemark_logs::import::{
-    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import,
+    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import, share_states,
 };
 use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::data::web::visitor::salt_of_key;
 use tidemark_model::data::web::visits::PAUSE;
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1;
@@ -57,14 +58,13 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
     let placement =
         placement(&logs.node.address, &dial).await.map_err(|error| name_remedy(error, &logs.node.address))?;
     let mut lines = logs.parse_options()?;
-    lines.salt = Some(state::salt(logs)?);
     let imports = state::folder(logs.state.as_deref())?.join("imports");
     let known = state::site_folder(&imports, &logs.node.address, &placement.store, &logs.site)?;
     // Hashes of visitors depend on the spelling of the site, so that of the first import stays.
     if let Some(spelling) = known.file_name().and_then(|name| name.to_str()) {
         spelling.clone_into(&mut lines.site);
     }
-    let options = ImportOptions {
+    let mut options = ImportOptions {
         lines,
         to: logs.node.address.clone(),
         dial: Arc::new(dial),
@@ -74,6 +74,11 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         skip_older: command.skip_old,
         producer: random::producer_id,
     };
+    // A given key stays on this machine.
+    let proposal = if logs.visitor_key.is_some() { String::new() } else { state::own_key(logs)? };
+    let site_key =
+        share_states(&options, &proposal).await.map_err(|error| name_remedy(error, &options.to))?;
+    options.lines.salt = Some(salt_of_key(logs.visitor_key.as_ref().unwrap_or(&site_key)));
     if logs.files.len() > 1 {
         find_own_host(&options, &logs.files)?;
     }

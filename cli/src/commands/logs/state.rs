@@ -49,8 +49,16 @@ pub(super) fn site_folder(imports: &Path, address: &str, store: &str, site: &str
 pub(super) fn salt(options: &LogOptions) -> anyhow::Result<Salt> {
     match &options.visitor_key {
         Some(key) => Ok(salt_of_key(key)),
-        None => Ok(salt_of_key(&kept_key(&folder(options.state.as_deref())?.join("visitor-key"))?)),
+        None => Ok(salt_of_key(&own_key(options)?)),
     }
+}
+
+/// Returns the key that this machine keeps.
+///
+/// # Errors
+/// If it cannot be read or written.
+pub(super) fn own_key(options: &LogOptions) -> anyhow::Result<String> {
+    kept_key(&folder(options.state.as_deref())?.join("visitor-key"))
 }
 
 fn kept_key(file: &Path) -> anyhow::Result<String> {

@@ -25,7 +25,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 35] = [
+pub const DEFAULT_DIMENSIONS: [&str; 36] = [
     "referrer",
     "channel",
     "campaign",
@@ -61,7 +61,11 @@ pub const DEFAULT_DIMENSIONS: [&str; 35] = [
     VISIT_CONTENT,
     VISIT_TERM,
     DEPTH_MARKS,
+    ACCESS_LOG,
 ];
+
+/// Dimension with the name of the imported log that an event comes from, by which an owner can undo that import.
+pub const ACCESS_LOG: &str = "access_log";
 
 /// Dimension with the first and last of the marks 0, 25, 50, 75 and 100 percent that a view has passed since its previous event, like `0-50`.
 pub const DEPTH_MARKS: &str = "depth_marks";
@@ -99,6 +103,11 @@ const IMPORT_MEASURES: [&str; 2] = ["imported_views", "imported_visitors"];
 
 /// Default dimensions that senders give. A schema that lacks one still has it as `more.NAME`.
 const GIVEN_DIMENSIONS: [&str; 4] = ["reader", "currency", "loyalty", LINK_URL];
+
+/// Returns true for a dimension that edges and imports add by themselves. If a schema lacks it, no query reads it.
+pub(crate) fn is_automatic_dimension(name: &str) -> bool {
+    DEFAULT_DIMENSIONS.contains(&name) && !GIVEN_DIMENSIONS.contains(&name)
+}
 
 /// Value with the amount of a purchase, and the default measure that sums it.
 pub const REVENUE: &str = "revenue_cents";
@@ -242,8 +251,7 @@ impl Schema {
     /// Returns true if a sender expects this dimension in answers, and the schema lacks it. Most default dimensions are on every event, so their
     /// absence is intended.
     pub fn misses_dimension(&self, name: &str) -> bool {
-        let is_automatic = DEFAULT_DIMENSIONS.contains(&name) && !GIVEN_DIMENSIONS.contains(&name);
-        !is_automatic && self.dimension_index(name).is_none()
+        !is_automatic_dimension(name) && self.dimension_index(name).is_none()
     }
 
     /// Returns true if a sender expects this value in answers, and no measure reads it. See [`misses_dimension`](Self::misses_dimension).

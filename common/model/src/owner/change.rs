@@ -1,22 +1,20 @@
 //! Changes of the settings, with their rights and limits.
 
+use super::links::INVITATION_LIFETIME;
 use super::{Content, Role, includes, keeps_role, only_site, people, person_id};
 use crate::data::calendar::ALL_SITES;
 use crate::data::time::EventTime;
+use crate::query::corrections::moves_folder;
 use prost::Message as _;
 use std::time::Duration;
 use tidemark_proto::v1;
 
 /// Time for which a removed site can be restored.
 pub const ERASE_AFTER: Duration = Duration::from_hours(7 * 24);
-/// Time for which a link of an invitation works.
-pub const INVITATION_LIFETIME: Duration = Duration::from_hours(7 * 24);
 /// Largest version. Every member has it in memory.
 pub const MAX_BYTES: usize = 16 << 20;
 /// Part of it that the records of one site can take.
 const MAX_SITE_BYTES: usize = 512 << 10;
-/// Browsers of a person. A further one signs out the oldest.
-const MAX_KEYS: usize = 10;
 
 /// Reason why the settings stay as they are.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,12 +61,15 @@ fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
         Some(Content::Correction(correction)) if !correction.hidden.is_empty() => {
             ("corrections that hide events", 100)
         }
+        Some(Content::Correction(correction)) if correction.moves.iter().any(moves_folder) => {
+            ("moves with *", 20)
+        }
         Some(Content::Correction(_)) => ("moved addresses", 1_000),
         Some(Content::Site(_) | Content::Removal(_)) | None => ("", usize::MAX),
     }
 }
 
-/// Adds a record, or replaces the one with its id. A person keeps the browsers that have joined.
+/// Adds a record, or replaces the one with its id. A person keeps the browsers that have joined, and the address.
 ///
 /// # Errors
 /// See [`Refusal`]. The version must then be dropped.
@@ -95,6 +96,7 @@ pub fn put(
                     ));
                 }
                 person.keys.clone_from(&before.keys);
+                person.email.clone_from(&before.email);
             }
             (Some(Content::Removal(before)), Some(Content::Removal(_))) if before.erase_at_ms.is_some() => {
                 return Ok(());
@@ -164,8 +166,33 @@ pub fn delete(
         return Err(Refusal::Conflict(conflict.to_owned()));
     }
     let record = version.records.remove(position);
+    if let Some(Content::Person(person)) = &record.content {
+        end_access(version, &record.id, &person.email);
+    }
     end_orphaned_invitations(version);
     Ok(Some(record))
+}
+
+/// Returns true for a token or mail that a person has made, and that works.
+pub fn is_made_by(record: &v1::OwnerRecord, person: &str) -> bool {
+    matches!(record.content, Some(Content::Token(_) | Content::Mail(_)))
+        && person_id(&record.author) == Some(person)
+        && !record.is_suspended
+}
+
+/// Returns true if a mail goes to this address.
+pub fn is_mail_to(record: &v1::OwnerRecord, email: &str) -> bool {
+    matches!(&record.content, Some(Content::Mail(mail)) if mail.to.iter().any(|to| to.eq_ignore_ascii_case(email)))
+}
+
+/// Suspends the tokens and mails that a removed person has made, and takes the person's address out of all mails.
+fn end_access(version: &mut v1::OwnerSettings, person: &str, email: &str) {
+    version.records.retain_mut(|record| {
+        record.is_suspended |= is_made_by(record, person);
+        let Some(Content::Mail(mail)) = &mut record.content else { return true };
+        mail.to.retain(|to| !to.eq_ignore_ascii_case(email));
+        !mail.to.is_empty()
+    });
 }
 
 /// Ends the links whose authors could no longer make them. Otherwise an owner could keep one, and come back after being removed.
@@ -203,42 +230,6 @@ pub fn invite_owner(version: &mut v1::OwnerSettings, id: &str, hash: &str, now: 
         content: Some(Content::Person(person)),
         is_suspended: false,
     });
-}
-
-/// Returns true if a person has a link that still works.
-pub fn is_invited(person: &v1::Person, now: EventTime) -> bool {
-    !person.invitation_hash.is_empty() && now.as_unix_ms() < person.invitation_expires_ms
-}
-
-/// Exchanges the link with this hash for a key. A person without a name gets this one. Returns false if the link does not work.
-///
-/// A link made by another owner signs out the person's other browsers.
-pub fn join(
-    version: &mut v1::OwnerSettings,
-    hash: &str,
-    key: &v1::StoredKey,
-    name: &str,
-    now: EventTime,
-) -> bool {
-    for record in &mut version.records {
-        if let Some(Content::Person(person)) = &mut record.content
-            && is_invited(person, now)
-            && person.invitation_hash == hash
-        {
-            person.invitation_hash.clear();
-            // An owner could otherwise open a colleague's link unnoticed, and keep that person's rights.
-            if person_id(&record.author) != Some(&record.id) {
-                person.keys.clear();
-            }
-            person.keys.push(key.clone());
-            person.keys.drain(..person.keys.len().saturating_sub(MAX_KEYS));
-            if person.name.is_empty() {
-                name.clone_into(&mut person.name);
-            }
-            return true;
-        }
-    }
-    false
 }
 
 fn removals(version: &mut v1::OwnerSettings) -> impl Iterator<Item = (&str, &mut v1::RemovedSite)> {
@@ -288,6 +279,7 @@ pub fn suspend(version: &mut v1::OwnerSettings) {
         match &mut record.content {
             Some(Content::Person(person)) => {
                 person.invitation_hash.clear();
+                person.own_link_hash.clear();
                 record.is_suspended = true;
             }
             Some(Content::Token(_) | Content::Mail(_)) => record.is_suspended = true,
@@ -297,7 +289,7 @@ pub fn suspend(version: &mut v1::OwnerSettings) {
     }
 }
 
-/// Lets a suspended record work as it did before the restore.
+/// Lets a record work, if it is suspended. A token or mail is the author's from then on, and so outlasts the person who has made it.
 ///
 /// # Errors
 /// See [`Refusal`].
@@ -305,6 +297,10 @@ pub fn resume(version: &mut v1::OwnerSettings, author: &Author, id: &str) -> Res
     let is_owned = |record: &v1::OwnerRecord| record.id == id && author.check(version, &record.sites).is_ok();
     let unknown = || Refusal::Conflict("none of your sites has a record with this id".to_owned());
     let position = version.records.iter().position(is_owned).ok_or_else(unknown)?;
-    version.records[position].is_suspended = false;
+    let record = &mut version.records[position];
+    record.is_suspended = false;
+    if matches!(record.content, Some(Content::Token(_) | Content::Mail(_))) {
+        record.author.clone_from(&author.holder);
+    }
     Ok(())
 }

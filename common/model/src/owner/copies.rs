@@ -71,7 +71,13 @@ impl Settings {
     }
 
     /// Gives a column of pages their current addresses. Sites share the texts, so an address is added to them, and replaces none.
-    fn rename(&self, names: &BTreeMap<u32, String>, sites: &[u32], texts: &mut Vec<String>, pages: &mut [u32]) {
+    fn rename(
+        &self,
+        names: &BTreeMap<u32, String>,
+        sites: &[u32],
+        texts: &mut Vec<String>,
+        pages: &mut [u32],
+    ) {
         let corrections = self.corrections(ALL_SITES);
         if pages.is_empty() || !corrections.has_moves() {
             return;

@@ -6,7 +6,7 @@ use crate::data::schema::{KIND_FIELD, MORE_PREFIX, REVENUE, Schema};
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::web::canonical::{self, KeepParams};
 use crate::plan::Plan;
-use crate::query::corrections::{Moves, hidden_times};
+use crate::query::corrections::{Moves, STAR, hidden_times};
 use crate::query::{Field, Predicate, QueryError, StoredUrls, has_own_pages};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -31,6 +31,9 @@ const ORDER_DIMENSIONS: [&str; 9] = [
     "visit_source",
     "visit_entry",
 ];
+
+/// End of hidden events that go on: the start of a bucket in 2100.
+const NO_END: EventTime = EventTime::from_unix_ms(4_102_444_800_000);
 
 /// Time before its range that a comparison with the usual may read.
 const USUAL_REACH: Duration = Duration::from_hours(24 * 120);
@@ -92,6 +95,20 @@ pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEve
     })
 }
 
+/// Extends hidden events to those that are still to come.
+///
+/// # Errors
+/// If they are all events of their site.
+pub fn hide_later_ones(hidden: v1::HiddenEvents) -> Result<v1::HiddenEvents, QueryError> {
+    if hidden.filters.is_empty() {
+        return Err(QueryError::new(
+            "filters",
+            "are missing, so no later event would count: give at least one",
+        ));
+    }
+    Ok(v1::HiddenEvents { to_ms: NO_END.as_unix_ms(), ..hidden })
+}
+
 /// Selects a stored event by all that old days keep of it. An equal event of the same five minutes is selected with it.
 pub fn hide_event(site: &str, event: &v1::Event, schema: &Schema) -> v1::HiddenEvents {
     let equals = |dimension: &str, value: &[u8]| v1::Filter {
@@ -129,6 +146,9 @@ pub fn describe_hidden(hidden: &[v1::HiddenEvents], calendar: &Calendar) -> Stri
     };
     let times = hidden_period(hidden);
     let [first, last] = [times.start.as_unix_ms(), times.end.as_unix_ms() - 1].map(date);
+    if times.end == NO_END {
+        return format!("Some events since {first} are left out");
+    }
     let period = if first == last { first } else { format!("{first} to {last}") };
     format!("Some events of {period} are left out")
 }
@@ -148,7 +168,7 @@ pub(super) fn origins_of_host(host: &str) -> [String; 4] {
     ["https://", "https://www.", "http://", "http://www."].map(|start| format!("{start}{host}"))
 }
 
-/// Returns the move of a page.
+/// Returns the move of a page. If both addresses end with `*`, all pages that begin alike move, and the page of the folder with them.
 ///
 /// # Errors
 /// If an address is invalid, or the page counts under the new one already.
@@ -160,8 +180,25 @@ pub fn move_page(
 ) -> Result<Vec<v1::MovedAddress>, QueryError> {
     let from = stored_url(site, "from", from)?;
     let to = stored_url(site, "to", to)?;
+    let is_folder = from.ends_with(STAR);
+    for (field, url) in [("from", &from), ("to", &to)] {
+        if url.find(STAR) != is_folder.then(|| url.len() - 1) {
+            return Err(QueryError::new(
+                field,
+                "does not fit: a * must end both addresses, like /blog/* and /news/*",
+            ));
+        }
+    }
     check_apart(&from, &to, moves)?;
-    Ok(vec![v1::MovedAddress { site: site.to_owned(), from, to, is_host: false }])
+    let mut pairs = vec![(from.clone(), to.clone())];
+    if let Some((from, to)) = from.strip_suffix("/*").zip(to.strip_suffix("/*")) {
+        pairs.push((
+            stored_url(site, "from", &format!("{from}/"))?,
+            stored_url(site, "to", &format!("{to}/"))?,
+        ));
+    }
+    let moved = |(from, to)| v1::MovedAddress { site: site.to_owned(), from, to, is_host: false };
+    Ok(pairs.into_iter().map(moved).collect())
 }
 
 /// Returns the moves of a host in all its spellings. If either host is the site's own, its pages are shown as paths.

@@ -62,13 +62,14 @@ fn a_removed_owner_neither_strikes_back_nor_returns_by_a_spare_link() {
     change::delete(&mut version, &author("ann", "*"), "bob").unwrap();
     assert!(change::delete(&mut version, &author("bob", "*"), "ann").is_err());
     assert!(change::delete(&mut version, &author("ann", "*"), "ann").is_err());
-    assert!(!change::join(&mut version, "spare", &v1::StoredKey::default(), "Bob", NOW));
+    assert!(links::join(&mut version, "spare", &v1::StoredKey::default(), "Bob", NOW).is_none());
 }
 
 #[test]
 fn a_link_works_once_and_until_it_expires() {
     let mut version = owners();
-    let mut join = |hash, now| change::join(&mut version, hash, &v1::StoredKey::default(), "Ann", now);
+    let mut join =
+        |hash, now| links::join(&mut version, hash, &v1::StoredKey::default(), "Ann", now).is_some();
     assert!(!join("ann", EventTime::from_unix_ms(NOW.as_unix_ms() + 1)));
     assert!(join("ann", NOW));
     assert!(!join("ann", NOW));

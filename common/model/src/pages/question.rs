@@ -191,6 +191,9 @@ impl FactSource {
     /// Returns the query for all pages of a range, and perhaps their values of a fact.
     pub fn pages_query(&self, range: &Range<EventTime>, fact: Option<Fact>) -> v1::Query {
         let mut query = self.views_by_url(range, Vec::new());
+        // The summaries of history list these times together with the authors.
+        let has_summary = fact == Some(Fact::PublishedAt) && self.facts.contains(&Fact::Author);
+        query.group_by.extend(has_summary.then(|| Fact::Author.name().to_owned()));
         query.group_by.extend(fact.map(|fact| fact.name().to_owned()));
         with_all_rows(query)
     }

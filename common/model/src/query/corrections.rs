@@ -7,9 +7,12 @@
 //! * [`Moves`] rename a page when its row is looked up, and extend filters to all its addresses. The addresses of a page are in different shards,
 //!   so a node that lacks some shards never drops its row from a top list.
 
+mod folders;
 mod moves;
+mod renames;
 
-pub use moves::Moves;
+pub(crate) use folders::STAR;
+pub use moves::{Moves, moves_folder};
 
 use super::scan::ranges_of;
 use super::urls::has_own_pages;
@@ -22,7 +25,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -76,9 +79,16 @@ impl HiddenEvents {
     }
 
     /// Returns true if they include an event of their site and period. `text` returns a dimension of the event, or without a name its URL.
-    pub(crate) fn includes<'a>(&self, amount: Option<u64>, text: impl Fn(Option<&str>) -> Cow<'a, str>) -> bool {
+    pub(crate) fn includes<'a>(
+        &self,
+        amount: Option<u64>,
+        text: impl Fn(Option<&str>) -> Cow<'a, str>,
+    ) -> bool {
         (self.amount.is_none() || self.amount == amount)
-            && self.filters.iter().all(|Filter { field, predicate }| predicate.passes_on(&self.site, &text(field.dimension())))
+            && self
+                .filters
+                .iter()
+                .all(|Filter { field, predicate }| predicate.passes_on(&self.site, &text(field.dimension())))
     }
 
     /// Returns the dimensions by which stored rows must be divided to tell them from the others.
@@ -141,7 +151,10 @@ impl Corrections {
         }
         Ok(Self(Some(Arc::new(ParsedCorrections {
             digest: xxh3_64(&wire.encode_to_vec()),
-            moves_digest: wire.moves.iter().fold(0, |seed, moved| xxh3_64_with_seed(&moved.encode_to_vec(), seed)),
+            moves_digest: wire
+                .moves
+                .iter()
+                .fold(0, |seed, moved| xxh3_64_with_seed(&moved.encode_to_vec(), seed)),
             hidden: hidden.collect::<Result<_, _>>()?,
             moves_by_site: by_site
                 .into_iter()
@@ -211,6 +224,23 @@ pub struct MovedPredicate {
     pub(super) on_address: Predicate,
     /// True if the predicate lists current addresses, so that the earlier ones need no test.
     lists_current: bool,
+    results: KnownResults,
+}
+
+/// Results by site and current address, for the pages that many others have joined. Each of these would test all of them again.
+#[derive(Clone, Debug, Default)]
+struct KnownResults(Arc<Mutex<BTreeMap<(String, String), bool>>>);
+
+impl PartialEq for KnownResults {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for KnownResults {}
+
+impl Hash for KnownResults {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl MovedPredicate {
@@ -222,10 +252,22 @@ impl MovedPredicate {
             (Some(moves), on_address) if self.lists_current || matches!(on_address, Predicate::Part(_)) => {
                 passes(&moves.current(url))
             }
-            (Some(moves), negated) if negated.is_negated() => {
-                moves.addresses(url).iter().all(|url| passes(url))
+            (Some(moves), on_address) => {
+                let test = || {
+                    let mut results = moves.addresses(url).into_iter().map(|url| passes(&url));
+                    if on_address.is_negated() {
+                        results.all(|passes| passes)
+                    } else {
+                        results.any(|passes| passes)
+                    }
+                };
+                let current = moves.current(url);
+                if !moves.has_earlier_pages(&current) {
+                    return test();
+                }
+                let mut results = self.results.0.lock().unwrap_or_else(PoisonError::into_inner);
+                *results.entry((site.to_owned(), current.into_owned())).or_insert_with(test)
             }
-            (Some(moves), _) => moves.addresses(url).iter().any(|url| passes(url)),
         }
     }
 }
@@ -303,7 +345,12 @@ impl Query {
                 lists_current = true;
             }
             let on_address = filter.predicate.clone();
-            let moved = MovedPredicate { corrections: corrections.clone(), on_address, lists_current };
+            let moved = MovedPredicate {
+                corrections: corrections.clone(),
+                on_address,
+                lists_current,
+                results: KnownResults::default(),
+            };
             filter.predicate = Predicate::Moved(Box::new(moved));
         }
         for (site, moves) in corrections.all_moves() {

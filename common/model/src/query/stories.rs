@@ -10,6 +10,7 @@ pub mod codes;
 pub mod conversions;
 pub mod corrections;
 pub mod counts;
+pub mod currencies;
 pub mod fields;
 pub mod funnel;
 pub mod goal;

@@ -19,6 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -71,6 +72,7 @@ pub struct MemberTls(watch::Receiver<Arc<Loaded>>);
 struct Loaded {
     /// Contents of the files.
     files: [Vec<u8>; 3],
+    ends: Option<EventTime>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
 }
@@ -100,6 +102,11 @@ impl MemberTls {
         let is_member =
             stream.get_ref().1.peer_certificates().is_some_and(|shown| shown.first().is_some_and(is_member));
         Ok((stream, is_member))
+    }
+
+    /// Returns the time at which other members stop accepting this one's certificate.
+    pub fn certificate_ends(&self) -> Option<EventTime> {
+        self.0.borrow().ends
     }
 
     /// Configuration for connections that this member opens.
@@ -281,9 +288,16 @@ impl Loaded {
         server.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).to_vec();
         let verifier = MemberCertVerifier::new(roots).map_err(|error| other(&error))?;
         let client = client_config(verifier).map_err(unusable)?;
+        let ends = shown.iter().filter_map(certificate_end).min();
         let client = client.with_client_auth_cert(shown, key).map_err(unusable)?;
-        Ok(Self { files, server: Arc::new(server), client: Arc::new(client).with_protocols() })
+        Ok(Self { files, ends, server: Arc::new(server), client: Arc::new(client).with_protocols() })
     }
+}
+
+/// Returns the end of a certificate's validity.
+pub fn certificate_end(certificate: &CertificateDer<'_>) -> Option<EventTime> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    Some(EventTime::from_unix_ms(parsed.validity().not_after.timestamp().checked_mul(1_000)?))
 }
 
 /// Returns whether a certificate, which the CA has signed, is that of a member.

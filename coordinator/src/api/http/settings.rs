@@ -4,9 +4,13 @@
 
 mod corrections;
 mod records;
+mod sign_in;
+
+pub use sign_in::MailedLink;
+pub(crate) use sign_in::{join, links_for_address};
 
 use super::params::Pairs;
-use super::site_records::{BODY_TIMEOUT, check_known, permitted_site, random_bytes, short_line};
+use super::site_records::{BODY_TIMEOUT, check_known, permitted_site, random_bytes};
 use super::{AppState, read_body_within};
 use crate::api::extension::{FixedKind, FixedSetting};
 use crate::cluster::notes::{exchange_deliveries, exchange_links};
@@ -26,7 +30,7 @@ use tidemark_model::owner::change::{self, Author, Refusal};
 use tidemark_model::owner::{self, Content, Role, includes, only_site};
 use tidemark_proto::v1;
 use tidemark_server::access::caller::Sites;
-use tidemark_server::access::token::{Token, hash_secret};
+use tidemark_server::access::token::Token;
 use tidemark_server::access::{Caller, Forbidden, Requirement};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
@@ -44,7 +48,8 @@ const LISTING: Shape = Object(
         Field::required("editorOf", Shape::TEXTS).about("Sites of the caller, or `*`."),
         Field::required("ownerOf", Shape::TEXTS),
         Field::required("records", List(&Shape::ANY_OBJECT))
-            .about("Each has `id`, `kind`, `sites`, `author`, `created` and `isSuspended`. A mail has its `failures`."),
+            .about("Each has `id`, `kind`, `sites`, `author`, `created` and `isSuspended`. A mail has its `failures`, and a person the tokens and mails that end with a removal."),
+        Field::required("email", Shape::TEXT_OR_NULL).about("Address of the caller for links by mail; `null` unless the caller is an invited person."),
         Field::required("fixed", List(&Shape::ANY_OBJECT)).about("Values of files and flags."),
     ],
 );
@@ -98,7 +103,7 @@ pub(super) fn routes() -> Routes<Arc<AppState>> {
         Route::post(
             "/v1/settings/resumptions",
             Requirement::OWNER,
-            "Resume a record that a restore has suspended",
+            "Resume a suspended record, or take over a token or mail",
         )
         .parameters(&[Field::required("id", Text)])
         .reply(204, &[]),
@@ -108,6 +113,7 @@ pub(super) fn routes() -> Routes<Arc<AppState>> {
         .route(listing, list)
         .route(deleting, delete)
         .route(resuming, resume)
+        .merge(sign_in::routes())
         .merge(declare::<records::NewSite>("/v1/settings/sites", "Add a site, or change it"))
         .merge(declare::<records::NewRemoval>("/v1/settings/removals", "Remove a site"))
         .merge(declare::<records::NewPerson>("/v1/settings/people", "Invite a person"))
@@ -146,6 +152,7 @@ async fn list(
     let concerns_site = |sites: &[String]| site.as_ref().is_some_and(|site| includes(sites, site));
     let owns_site = concerns_site(&owned);
 
+    let now = app.queries.now();
     let mut records = Vec::new();
     let mut mails = Vec::new();
     for record in &followed.settings.version.records {
@@ -158,7 +165,7 @@ async fn list(
             _ => owns_site && concerns_site(&record.sites),
         };
         if is_shown {
-            let mut json = records::to_json(record, app.queries.now());
+            let mut json = records::to_json(record, now);
             json["sites"] = record
                 .sites
                 .iter()
@@ -167,6 +174,17 @@ async fn list(
                 .collect();
             json["canChange"] = record.sites.iter().all(|site| includes(&owned, site)).into();
             json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
+            if let Some(Content::Person(person)) = &record.content {
+                let of_owned = followed.settings.in_effect().map(|(other, _)| other);
+                let of_owned = of_owned.filter(|other| includes(&owned, only_site(other)));
+                json["made"] = of_owned
+                    .clone()
+                    .filter(|other| change::is_made_by(other, &record.id))
+                    .map(|other| records::to_json(other, now))
+                    .collect();
+                json["receives"] =
+                    of_owned.filter(|other| change::is_mail_to(other, &person.email)).count().into();
+            }
             if let Some(Content::Mail(_)) = record.content {
                 mails.push((records.len(), owner::alert_name(record)));
             }
@@ -192,7 +210,12 @@ async fn list(
         _ => concerns_site(sites) && sites.iter().all(|site| includes(&owned, site)),
     });
     fixed.sort_unstable();
-    Ok(Json(json!({ "editorOf": edited, "ownerOf": owned, "records": records, "fixed": fixed })))
+    let own_id = caller.holder().and_then(owner::person_id);
+    let own = owner::people(&followed.settings.version).find(|(record, _)| own_id == Some(&record.id));
+    let email = own.map(|(_, person)| &person.email);
+    Ok(Json(
+        json!({ "editorOf": edited, "ownerOf": owned, "email": email, "records": records, "fixed": fixed }),
+    ))
 }
 
 /// Returns the receivers that lack the last mail of an alert; `null` if the store does not tell at once.
@@ -294,39 +317,6 @@ async fn delete(
         }
     }
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Uses up an invitation, and returns the new token of its person.
-pub(crate) async fn join(app: &AppState, secret: &str, name: &str) -> Result<String, ApiError> {
-    let ended = || {
-        ApiError::new(
-            StatusCode::UNAUTHORIZED,
-            "ended_invitation",
-            "the link has expired or was used: ask for another one",
-        )
-    };
-    let name = if name.trim().is_empty() { "Owner".to_owned() } else { short_line("name", "name", name)? };
-    let hash = hash_secret(secret);
-    // Anyone can call this, so a made-up secret must cause no request to the store.
-    let is_listed = |version: &v1::OwnerSettings| {
-        owner::people(version).any(|(_, person)| {
-            person.invitation_hash == hash && change::is_invited(person, app.queries.now())
-        })
-    };
-    if !app.peers.settings.wait_for(is_listed).await {
-        let is_known = app.peers.settings.known().is_some();
-        return Err(if is_known {
-            ended()
-        } else {
-            ApiError::of(Code::Unavailable, settings::UNKNOWN, None)
-        });
-    }
-    let (token, key) = new_token()?;
-    let joining = |version: &mut _| {
-        change::join(version, &hash, &key, &name, app.queries.now()).then_some(()).ok_or_else(ended)
-    };
-    settings::change(&app.peers, app.queries.unique_name(), joining).await?;
-    Ok(token)
 }
 
 fn new_token() -> Result<(String, v1::StoredKey), ApiError> {

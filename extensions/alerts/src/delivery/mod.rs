@@ -108,14 +108,14 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     /// Returns the ways to all receivers of an alert. Its mails share the `connections`.
-    pub(crate) fn all_of(
+    pub(crate) fn for_alert(
         alert: &AlertConfig,
         connections: &Connections,
         metrics: &AlertMetrics,
     ) -> Result<Vec<Self>, AlertError> {
         let mut all = Vec::new();
         for (position, destination) in alert.destinations.iter().enumerate() {
-            for sender in Sender::all_of(destination).map_err(|message| alert.error(message))? {
+            for sender in Sender::for_alert(destination).map_err(|message| alert.error(message))? {
                 let (receiver, connections) = match &sender {
                     Sender::Email(email) => (email.receiver().to_string(), connections.clone()),
                     other => (format!("{other} {position}"), Connections::default()),
@@ -166,7 +166,7 @@ impl Delivery {
 pub(crate) async fn send_once(alert: &AlertConfig, message: &AlertMessage) -> Vec<(String, Option<String>)> {
     let mut results = Vec::new();
     for destination in &alert.destinations {
-        let senders = match Sender::all_of(destination) {
+        let senders = match Sender::for_alert(destination) {
             Ok(senders) => senders,
             Err(error) => {
                 results.push(("destination".to_owned(), Some(error)));
@@ -196,7 +196,7 @@ impl fmt::Display for Sender {
 }
 
 impl Sender {
-    fn all_of(destination: &Destination) -> Result<Vec<Self>, String> {
+    fn for_alert(destination: &Destination) -> Result<Vec<Self>, String> {
         Ok(match destination {
             Destination::Webhook(url) => vec![Self::Webhook(client()?, http_url("webhook", url)?)],
             Destination::Slack(url) => vec![Self::Slack(client()?, http_url("slack", url)?)],

@@ -90,8 +90,14 @@ impl ExportError {
 
 #[async_trait::async_trait]
 impl Exporter for SegmentExporter {
-    fn update(&mut self, history: &History, settings: &Arc<Settings>, is_mine: &dyn Fn(&BucketSegment) -> bool) {
-        if let Some(current) = self.current.as_mut().filter(|_| settings.removed() != self.settings.removed()) {
+    fn update(
+        &mut self,
+        history: &History,
+        settings: &Arc<Settings>,
+        is_mine: &dyn Fn(&BucketSegment) -> bool,
+    ) {
+        if let Some(current) = self.current.as_mut().filter(|_| settings.removed() != self.settings.removed())
+        {
             // A batch that waits for the destination may have events of a site that was just removed.
             (current.events, current.batch) = (None, None);
         }
@@ -303,7 +309,8 @@ impl SegmentExporter {
         let settings = Arc::clone(&self.settings);
         let collect = move || {
             let passes = |event: &ArchivedEvent| {
-                config.filter.passes(event) && !settings.is_removed(&String::from_utf8_lossy(&event.fields.site))
+                config.filter.passes(event)
+                    && !settings.is_removed(&String::from_utf8_lossy(&event.fields.site))
             };
             let batch = Batch::collect(&segment, &mut events, &passes, &*config.service, limits);
             (events, batch)

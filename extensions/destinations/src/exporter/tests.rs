@@ -269,9 +269,9 @@ async fn a_webhook_gets_every_event_whatever_it_responds_at_first() {
         .collect();
     assert!(ids.iter().all(|id| *id == ids[0]), "a repetition has the same id: {ids:?}");
 
-    assert_eq!(archive.run(&mut exporter).await, []);
+    assert!(archive.run(&mut exporter).await.is_empty());
     let (mut restarted, _) = begin(&archive, &webhook(&server, folder.path(), ""));
-    assert_eq!(archive.run(&mut restarted).await, []);
+    assert!(archive.run(&mut restarted).await.is_empty());
     assert_eq!(server.accepted().len(), bodies.len(), "nothing is sent again");
 }
 
@@ -327,9 +327,9 @@ async fn after_410_a_webhook_gets_nothing_more() {
     archive.commit(10).await;
     let server = Server::start(&[(410, None)], judge_webhook(usize::MAX)).await;
     let (mut exporter, _) = begin(&archive, &webhook(&server, folder.path(), ""));
-    assert_eq!(archive.run(&mut exporter).await, []);
+    assert!(archive.run(&mut exporter).await.is_empty());
     archive.commit(10).await;
-    assert_eq!(archive.run(&mut exporter).await, []);
+    assert!(archive.run(&mut exporter).await.is_empty());
     assert_eq!(server.requests.lock().len(), 1);
 }
 
@@ -344,7 +344,7 @@ async fn an_event_that_is_too_large_alone_is_refused_and_holds_up_no_other() {
         move |request: &Request| if has_3(request) { (413, None, String::new()) } else { judge(request) };
     let server = Server::start(&[], Box::new(judge)).await;
     let (mut exporter, counts) = begin(&archive, &webhook(&server, folder.path(), ""));
-    assert_eq!(archive.run(&mut exporter).await, []);
+    assert!(archive.run(&mut exporter).await.is_empty());
     assert_eq!(counts.get(), (4, 1, 0));
 }
 
@@ -473,7 +473,7 @@ async fn a_long_list_of_invalid_events_does_not_stop_the_export_to_mixpanel() {
     };
     let server = Server::start(&[], Box::new(judge)).await;
     let (mut exporter, counts) = begin(&archive, &service("mixpanel", &server, folder.path(), ""));
-    assert_eq!(archive.run(&mut exporter).await, []);
+    assert!(archive.run(&mut exporter).await.is_empty());
     assert_eq!(counts.get(), (0, 2_000, 0));
 }
 

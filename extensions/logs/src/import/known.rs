@@ -13,8 +13,10 @@ use std::io;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::web::canonical::is_same_site;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128_with_seed};
 
 const FORMAT: u32 = 1;
 /// Number of first lines that have a hash each; also the distance between later hashes.
@@ -98,6 +100,9 @@ pub(super) struct Pending {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct KnownLog {
     format: u32,
+    /// Value of the dimension `access_log` in its events.
+    #[serde(default)]
+    pub(super) title: String,
     /// Lines that are counted.
     pub(super) lines: u64,
     /// Lines with a known hash: the counted ones and the pending ones.
@@ -115,6 +120,40 @@ pub(super) struct KnownLog {
 }
 
 impl KnownLog {
+    /// Returns the name of its state, here and in the cluster: the hash of its first line, and a random number.
+    pub(super) fn name(&self) -> String {
+        self.file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// Returns a number that grows with each change.
+    pub(super) const fn progress(&self) -> u64 {
+        self.lines.saturating_add(self.extent)
+    }
+
+    /// Names the log after its file, unless it has a title. A part of the random number tells it from the others that had this name.
+    pub(super) fn entitle(&mut self, file_name: &str) {
+        if self.title.is_empty() {
+            let name = self.name();
+            self.title = format!("{file_name} ({})", &name[name.len().saturating_sub(6)..]);
+        }
+    }
+
+    /// Returns the state for other machines. It has only the extent of the pending lines.
+    pub(super) fn to_shared(&self) -> v1::LogState {
+        let state = serde_json::to_vec(&Self { pending: None, ..self.clone() }).unwrap_or_default();
+        v1::LogState { name: self.name(), progress: self.progress(), state: state.into() }
+    }
+
+    /// Returns the end of the lines that another machine has begun to send, while there are some.
+    pub(super) fn foreign_end(&self) -> Option<u64> {
+        (self.pending.is_none() && self.lines < self.extent).then_some(self.extent)
+    }
+
+    /// Returns the producer of the chunk that ends with these lines. Another machine that sends the same chunk gives its blocks the same identities.
+    fn producer(&self, lines: &Fingerprint) -> ProducerId {
+        ProducerId::from_u128(xxh3_128_with_seed(self.name().as_bytes(), lines.hash()))
+    }
+
     /// Stores the hash of the lines so far, if it is due and not stored yet.
     pub(super) fn note(&mut self, lines: &Fingerprint) {
         if lines.is_marked() && lines.mark() == self.hashes.len() {
@@ -126,12 +165,12 @@ impl KnownLog {
     pub(super) fn begin(
         &mut self,
         lines: &Fingerprint,
-        producer: String,
         sealed_at_ms: i64,
         batches: &ChunkBatches,
     ) -> anyhow::Result<()> {
         let bytes = batches.to_bytes()?;
         write_durably(&self.events_file(), &bytes)?;
+        let producer = self.producer(lines).to_string();
         self.pending = Some(Pending { producer, sealed_at_ms, events_checksum: xxh3_64(&bytes) });
         self.extend_to(lines);
         self.save()
@@ -266,10 +305,43 @@ impl KnownLogs {
     }
 
     /// Returns the state of a log that was never imported.
-    pub(super) fn new_log(&self, first_line: &[u8]) -> KnownLog {
-        let names = (0..).map(|number| self.folder.join(format!("{}-{number}.json", name_of(first_line))));
-        let file = names.into_iter().find(|file| !file.exists()).unwrap_or_default();
+    pub(super) fn new_log(&self, first_line: &[u8], random: u64) -> KnownLog {
+        let file = self.folder.join(format!("{}-{random:016x}.json", name_of(first_line)));
         KnownLog { format: FORMAT, file, ..KnownLog::default() }
+    }
+
+    /// Returns the states of all logs. One that has a serial number in place of a random one is renamed, because each machine has used the same.
+    pub(super) fn all(&self) -> anyhow::Result<Vec<KnownLog>> {
+        let mut logs = self.named("")?;
+        for log in &mut logs {
+            let name = log.name();
+            let Some((first_line, _)) = name.split_once('-').filter(|(_, number)| number.len() < 16) else {
+                continue;
+            };
+            let file = log.file.with_file_name(format!("{first_line}-{:016x}.json", log.last));
+            if log.pending.is_some() {
+                fs::copy(log.events_file(), file.with_extension("events")).ok();
+            }
+            fs::rename(&log.file, &file)?;
+            _ = fs::remove_file(log.events_file());
+            log.file = file;
+        }
+        Ok(logs)
+    }
+
+    /// Replaces the state of a log by the later one of another machine.
+    pub(super) fn adopt(&self, shared: &v1::LogState) -> anyhow::Result<()> {
+        let name = format!("{}.json", shared.name);
+        let log = serde_json::from_slice::<KnownLog>(&shared.state).ok();
+        let log = log.filter(|log| log.progress() == shared.progress && !name.contains('/'));
+        let log = log.with_context(|| {
+            format!("the store has a damaged state in its folder logs: delete {}.*", shared.name)
+        })?;
+        let known = self.folders.iter().map(|folder| folder.join(&name)).find(|file| file.exists());
+        let log = KnownLog { file: known.unwrap_or_else(|| self.folder.join(name)), pending: None, ..log };
+        log.save()?;
+        _ = fs::remove_file(log.events_file());
+        Ok(())
     }
 
     /// Returns true if an imported log begins with this line.
@@ -313,12 +385,16 @@ impl KnownLogs {
     }
 
     fn beginning_with(&self, first_line: &[u8]) -> anyhow::Result<Vec<KnownLog>> {
-        let name = name_of(first_line);
+        self.named(&name_of(first_line))
+    }
+
+    /// Returns the states whose names begin with this text.
+    fn named(&self, name: &str) -> anyhow::Result<Vec<KnownLog>> {
         let mut logs = Vec::new();
         let folders: Vec<fs::ReadDir> = self.folders.iter().map(fs::read_dir).collect::<io::Result<_>>()?;
         for entry in folders.into_iter().flatten() {
             let file = entry?.path();
-            let is_of_line = file.file_name().is_some_and(|file| file.to_string_lossy().starts_with(&name));
+            let is_of_line = file.file_name().is_some_and(|file| file.to_string_lossy().starts_with(name));
             if !is_of_line || file.extension().is_none_or(|ending| ending != "json") {
                 continue;
             }
@@ -367,7 +443,7 @@ mod tests {
         let path = folder.join(format!("{}-{counted}.log", lines.len()));
         fs::write(&path, lines.join("\n")).unwrap();
         if counted > 0 {
-            let mut log = logs.new_log(lines[0].as_bytes());
+            let mut log = logs.new_log(lines[0].as_bytes(), logs.all().unwrap().len() as u64);
             let mut fingerprint = Fingerprint::default();
             for line in &lines[..counted] {
                 fingerprint.add(line.as_bytes());
@@ -454,7 +530,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let logs = KnownLogs::open(folder.path()).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
-        let mut log = logs.new_log(b"line 0");
+        let mut log = logs.new_log(b"line 0", 1);
         let mut fingerprint = Fingerprint::default();
         for line in &lines[..30] {
             fingerprint.add(line.as_bytes());
@@ -462,7 +538,7 @@ mod tests {
         }
         let batch = tidemark_proto::v1::EventBatch::default();
         let batches = ChunkBatches { events: vec![batch], marks: Vec::new() };
-        log.begin(&fingerprint, "1".to_owned(), 7, &batches).unwrap();
+        log.begin(&fingerprint, 7, &batches).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
         let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
@@ -475,7 +551,7 @@ mod tests {
     #[test]
     fn pending_lines_without_their_events_are_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0");
+        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0", 1);
         log.pending = serde_json::from_str(r#"{"lines":30,"producer":"1","sealed_at_ms":7}"#).unwrap();
         assert!(log.pending_batches().unwrap_err().to_string().contains("interrupted import"));
     }

@@ -2,16 +2,20 @@
 //!
 //! A line is known by its place in its log. Its event is decided once: before a chunk is sent, its extent, its identity and its events are written to
 //! disk. An interrupted import sends these events under the same identity again, and nodes count them once.
+//!
+//! The cluster learns the extent of the chunk, too. If another machine continues, it makes the same events of these lines, with the same identity.
 
 mod batches;
 mod chunk;
 mod known;
 mod selection;
+mod shared;
 mod source;
 
 pub(crate) use batches::ChunkBatches;
 pub use known::{ChangedLog, folders_of_site};
 pub use selection::{AnotherTimezone, TooOld};
+pub use shared::share_states;
 
 use crate::log::{LineParser, LogHosts, ParseOptions};
 use crate::log_sender::LogSender;
@@ -33,11 +37,14 @@ use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::RefusalReason;
 use tidemark_server::net::link::Connect;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
 
 /// Lines in a chunk. After a crash, at most this many are sent again.
 const CHUNK_LINES: usize = 65_536;
 /// Largest text of a chunk in memory.
 const CHUNK_BYTES: usize = 32 << 20;
+/// Shortest time between two states that the cluster gets of a live log, which has a chunk each second.
+const SHARE_LIVE_EVERY: Duration = Duration::from_secs(60);
 /// A log without a host in this many first lines has a format without hosts.
 const LINES_WITHOUT_HOST: usize = 1_000;
 
@@ -57,7 +64,7 @@ pub struct ImportOptions {
     pub accepted_since: Option<EventTime>,
     /// Skips older lines, however many there are. Otherwise the import ends if most lines of a chunk are older.
     pub skip_older: bool,
-    /// Generates the id of a producer.
+    /// Generates a random number, by which a new log differs from all others.
     pub producer: fn() -> anyhow::Result<ProducerId>,
 }
 
@@ -124,19 +131,33 @@ pub async fn import(
         source = LogSource::open(file).with_context(failed)?;
     }
     let known_log = if may_be_known { logs.find(file, &first_line)? } else { None };
+    let mut log = match known_log {
+        Some(log) => log,
+        None => logs.new_log(&first_line, xxh3_64(&(options.producer)()?.to_wire())),
+    };
+    log.entitle(&path.file_name().unwrap_or_default().to_string_lossy());
     let mut import = Import {
         options,
         clock,
-        selector: LineSelector::new(options, logs.has_own_host())?,
-        log: known_log.unwrap_or_else(|| logs.new_log(&first_line)),
+        selector: LineSelector::new(options, logs.has_own_host(), &log.title)?,
+        log,
+        shared: None,
         read: Fingerprint::default(),
         in_flight: None,
     };
     import.resume().await?;
     loop {
+        let foreign = import.log.foreign_end().map(|end| end.saturating_sub(import.read.lines()) as usize);
+        let is_full =
+            |chunk: &LogChunk| is_full(chunk) || foreign.is_some_and(|lines| chunk.len() >= lines.max(1));
         let has_ended = source.fill(&mut chunk, is_full).with_context(failed)?;
         import.selector.report.has_half_line = copy_lacks_line || source.has_half_line();
         if import.skip(&mut chunk) == 0 && chunk.len() > 0 {
+            if has_ended && foreign.is_some() {
+                // The file is an older copy of the log that the other machine has read.
+                import.selector.report.known += chunk.len() as u64;
+                break;
+            }
             import.selector.recall_visits(file).with_context(failed)?;
             import.send(&chunk, &mut source).await?;
             chunk.clear();
@@ -151,6 +172,9 @@ pub async fn import(
         }
     }
     import.settle().await?;
+    if import.shared.is_some() || import.selector.report.resumed > 0 {
+        shared::publish(options, &import.log).await;
+    }
     Ok(ImportReport { took: started.elapsed(), ..import.selector.into_report() })
 }
 
@@ -193,6 +217,8 @@ struct Import<'a> {
     clock: &'a dyn Clock,
     selector: LineSelector<'a>,
     log: KnownLog,
+    /// Time at which the cluster last got the state of the log.
+    shared: Option<Instant>,
     /// Lines of the log that were read so far.
     read: Fingerprint,
     /// Sender of the pending lines. It waits for their acknowledgements while the next chunk is parsed.
@@ -239,8 +265,12 @@ impl Import<'_> {
             let is_decided = self.selector.report.too_old > too_old;
             return if is_decided { self.log.pass(&self.read) } else { Ok(()) };
         }
-        let producer = (self.options.producer)()?.to_string();
-        self.log.begin(&self.read, producer, now.as_unix_ms(), &batches)?;
+        self.log.begin(&self.read, now.as_unix_ms(), &batches)?;
+        let is_live = source.is_pipe() && !is_full(chunk);
+        if !is_live || self.shared.is_none_or(|at| at.elapsed() >= SHARE_LIVE_EVERY) {
+            shared::publish(self.options, &self.log).await;
+            self.shared = Some(Instant::now());
+        }
         self.start(batches).await?;
         // The next lines of a pipe may take long.
         if source.is_pipe() { self.settle().await } else { Ok(()) }

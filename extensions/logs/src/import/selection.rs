@@ -13,7 +13,9 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::time::Duration;
+use tidemark_model::data::schema::ACCESS_LOG;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 
 /// Distance from the clock at which times without a zone are in another one. Server clocks differ by less.
 const ANOTHER_ZONE_MS: RangeInclusive<i64> = 10 * 60_000..=14 * 3_600_000;
@@ -39,6 +41,9 @@ pub struct TooOld {
 pub(super) struct LineSelector<'a> {
     options: &'a ImportOptions,
     parser: LineParser,
+    site: Bytes,
+    /// Dimension that names the log.
+    title: v1::event::DimensionsEntry,
     visits: LogVisits,
     has_recalled_visits: bool,
     /// True if the whole log was searched for the site's host.
@@ -47,7 +52,7 @@ pub(super) struct LineSelector<'a> {
 }
 
 impl<'a> LineSelector<'a> {
-    pub(super) fn new(options: &'a ImportOptions, had_own_host: bool) -> anyhow::Result<Self> {
+    pub(super) fn new(options: &'a ImportOptions, had_own_host: bool, title: &str) -> anyhow::Result<Self> {
         let mut hosts = LogHosts::new(&options.lines);
         if had_own_host {
             hosts.note_earlier_own();
@@ -55,6 +60,8 @@ impl<'a> LineSelector<'a> {
         Ok(Self {
             options,
             parser: LineParser::new(options.lines.clone())?,
+            site: Bytes::copy_from_slice(options.lines.site.as_bytes()),
+            title: v1::event::DimensionsEntry { key: ACCESS_LOG.into(), value: title.to_owned().into() },
             visits: LogVisits::new(),
             has_recalled_visits: false,
             has_searched_host: false,
@@ -64,6 +71,12 @@ impl<'a> LineSelector<'a> {
 
     pub(super) fn into_report(self) -> ImportReport {
         ImportReport { formats: self.parser.formats().clone(), ..self.report }
+    }
+
+    fn to_event(&self, line: &LogEvent<'_>) -> v1::Event {
+        let mut event = line.to_event(&self.site);
+        event.dimensions.push(self.title.clone());
+        event
     }
 
     /// Passes a line that was imported before.
@@ -85,7 +98,6 @@ impl<'a> LineSelector<'a> {
         if std::mem::replace(&mut self.has_recalled_visits, true) || self.report.known == 0 {
             return Ok(());
         }
-        let site = Bytes::copy_from_slice(self.options.lines.site.as_bytes());
         // The report has only the formats and hosts of new lines.
         let mut parser = LineParser::new(self.options.lines.clone())?;
         let mut hosts = self.report.hosts.clone();
@@ -95,7 +107,7 @@ impl<'a> LineSelector<'a> {
             let Some(line) = reader.next_line()? else { break };
             let Ok(Some(event)) = line.and_then(|line| parser.parse(line)) else { continue };
             if hosts.admits(&event.host, |_| false) {
-                events.push(event.to_event(&site));
+                events.push(self.to_event(&event));
             }
             if events.len() == BATCH_EVENTS {
                 self.visits.place(&mut events, &mut Vec::new());
@@ -117,7 +129,6 @@ impl<'a> LineSelector<'a> {
         source: &mut LogSource,
         now: EventTime,
     ) -> anyhow::Result<ChunkBatches> {
-        let site = Bytes::copy_from_slice(self.options.lines.site.as_bytes());
         self.report.hosts.look_ahead_again();
         let mut events = Vec::with_capacity(chunk.len());
         let mut has_checked_zone = self.options.lines.timezone.is_some();
@@ -138,7 +149,7 @@ impl<'a> LineSelector<'a> {
             }
             let Some(since) = self.options.accepted_since.filter(|since| event.time_ms < since.as_unix_ms())
             else {
-                events.push(event.to_event(&site));
+                events.push(self.to_event(&event));
                 continue;
             };
             if !std::mem::replace(&mut has_checked_age, true) {

@@ -57,9 +57,9 @@ impl<'a> LogEvent<'a> {
         self.values.iter().find(|(key, _)| *key == name).map(|&(_, value)| value)
     }
 
-    /// Returns the event as a protobuf message for `site`, with room for what its visit adds.
+    /// Returns the event as a protobuf message for `site`, with room for what its log and its visit add.
     pub fn to_event(&self, site: &Bytes) -> v1::Event {
-        let mut dimensions = Vec::with_capacity(self.dimensions.len() + visits::DIMENSIONS);
+        let mut dimensions = Vec::with_capacity(self.dimensions.len() + 1 + visits::DIMENSIONS);
         dimensions.extend(self.dimensions.iter().map(|(name, value)| event::DimensionsEntry {
             key: Bytes::from_static(name.as_bytes()),
             value: Bytes::copy_from_slice(value),

@@ -35,6 +35,7 @@ const DIMENSIONS: &[(&str, &str)] = &[
     ("visit_content", "utm_content of the visit's first view"),
     ("visit_term", "utm_term of the visit's first view"),
     ("depth_marks", "first and last quarter mark of the text that the reader has just passed, like 0-50"),
+    ("access_log", "name of the imported log that the event comes from"),
     ("visit_entry", "first page of the visit, at all its events; empty if the visit is not known"),
     ("visit_story", "last story viewed in the visit before the event: the story that won a conversion"),
     ("recent_story", "last story viewed in the 30 days before the event; only with data-storage"),

@@ -51,8 +51,10 @@ pub(crate) fn all(authenticator: Arc<Authenticator>) -> Routes {
 }
 
 pub(crate) fn invitations(authenticator: Arc<Authenticator>, api: CoordinatorApi) -> Routes {
-    const INVITATION: Shape =
-        Object("Invitation", &[Field::required("secret", Text), Field::optional("name", Text)]);
+    const INVITATION: Shape = Object(
+        "Invitation",
+        &[Field::required("secret", Text), Field::optional("name", Text), Field::optional("email", Text)],
+    );
     let route = Route::post("/session-by-link", Requirement::Open, "Sign in with an invitation, once")
         .manual("owners.md#over-http")
         .body(&[Content::Json(INVITATION)])

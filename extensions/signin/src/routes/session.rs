@@ -98,6 +98,8 @@ struct Invitation {
     secret: String,
     #[serde(default)]
     name: String,
+    #[serde(default)]
+    email: String,
 }
 
 pub(super) async fn join(
@@ -114,10 +116,10 @@ pub(super) async fn join(
         ));
     }
     let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
-    let Invitation { secret, name } = serde_json::from_slice(&body).map_err(|_| {
+    let Invitation { secret, name, email } = serde_json::from_slice(&body).map_err(|_| {
         ApiError::invalid_field("secret", r#"send {"secret": "..."} with the end of the link"#)
     })?;
-    let token = api.join(secret.trim(), &name).await?;
+    let token = api.join(secret.trim(), &name, &email).await?;
     tracing::info!("signed in with an invitation");
     begin(&authenticator, &request, token)
 }

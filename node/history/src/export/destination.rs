@@ -27,7 +27,12 @@ pub trait Destination: fmt::Debug + Send + Sync {
 #[async_trait]
 pub trait Exporter: Send {
     /// Finds the segments that wait. `is_mine` selects those of this node. Events of the sites that `settings` has removed go nowhere.
-    fn update(&mut self, history: &History, settings: &Arc<Settings>, is_mine: &dyn Fn(&BucketSegment) -> bool);
+    fn update(
+        &mut self,
+        history: &History,
+        settings: &Arc<Settings>,
+        is_mine: &dyn Fn(&BucketSegment) -> bool,
+    );
     /// Exports a part of the oldest segment that waits.
     async fn step(&mut self) -> Step;
 }

@@ -161,7 +161,11 @@ impl HistoryAccess {
     ///
     /// # Errors
     /// If a segment cannot be read.
-    pub async fn open(&self, source: &RowSource, hidden: &[Arc<HiddenEvents>]) -> Result<RowBatches<'_>, JobError> {
+    pub async fn open(
+        &self,
+        source: &RowSource,
+        hidden: &[Arc<HiddenEvents>],
+    ) -> Result<RowBatches<'_>, JobError> {
         let loader = &self.context.loader;
         let mut groups = match &source.content {
             SourceContent::FiveMinutes(segments) | SourceContent::DayRows(segments) => {

@@ -22,6 +22,7 @@ use crate::store::probe::mark_restored;
 use crate::store::retry::RetryError;
 use crate::store::retry::retry;
 use crate::store::{ObjectInfo, StoreIdentity};
+use crate::{deliveries, imported_logs};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -128,6 +129,9 @@ impl Backups {
         let Snapshot { files, records, mut others } = Snapshot::take(source, catalog).await?;
         // A restore would bring back the links that were revoked after the backup.
         others.retain(|other| !is_in(SharedLink::FOLDER, &other.path));
+        others.retain(|other| {
+            ![deliveries::FOLDER, imported_logs::KEYS].iter().any(|folder| is_in(folder, &other.path))
+        });
         let mut present = sizes(self.0.list(OBJECTS).await?);
         present.retain(|path, _| !archived.contains(path));
         let is_lacking = &|object: &StoredObject| {

@@ -1,5 +1,6 @@
-//! `Edges`: tells edges their sites, the salts of these, and each other.
+//! `Edges`: tells edges their sites, the salts of these, and each other. Also tells importers of logs what others have imported.
 
+mod logs;
 mod mailbox;
 mod roster;
 
@@ -96,6 +97,15 @@ impl v1::edges_server::Edges for EdgeService {
         let known = known.ok_or_else(|| Status::unavailable("the store does not answer"))?;
         let sites = known.settings.edge_sites(|site| caller.may(Scope::Ingest, site).is_ok());
         Ok(Response::new(v1::EdgeSitesReply { sites }))
+    }
+
+    async fn exchange_logs(
+        &self,
+        request: Request<v1::LogsRequest>,
+    ) -> Result<Response<v1::LogsReply>, Status> {
+        let caller = Caller::of(request.extensions());
+        let store = self.node.settings.store().map_err(Status::unavailable)?;
+        logs::exchange(store, &caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn check_in(

@@ -48,6 +48,7 @@ impl Inner {
             )),
             peer_failures: self.metrics.peer_failures.since_start(),
             store_failures: self.metrics.store_failures.since_start(),
+            certificate_ends_ms: self.tls.as_ref().and_then(|tls| Some(tls.certificate_ends()?.as_unix_ms())),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tidemark_tests::clusters::processes::run;
 
 /// The callers that pass, and their routes. `view`, `query` and `admin` are tokens, the last with all scopes for all sites. `root` owns all sites.
-const TABLE: [(&str, &str); 8] = [
+const TABLE: [(&str, &str); 9] = [
     (
         "viewer editor owner root view query admin",
         "GET /v1/query, POST /v1/query, POST /v1/screen, GET /v1/watch, GET /v1/describe, GET /v1/dimensions, GET /v1/receipts, GET /v1/notes, \
@@ -27,6 +27,7 @@ const TABLE: [(&str, &str); 8] = [
         "DELETE /v1/settings, POST /v1/settings/sites, POST /v1/settings/people, POST /v1/settings/tokens, POST /v1/settings/mails, \
          POST /v1/settings/corrections, POST /v1/settings/resumptions, POST /v1/imports",
     ),
+    ("viewer editor owner root", "POST /v1/settings/me"),
     ("root", "POST /v1/settings/removals"),
     ("", "GET /duties/{name}"),
     ("root admin", "GET /v1/flow, GET /v1/explain, POST /v1/explain"),

@@ -192,7 +192,9 @@ impl<'a> JsonEvent<'a> {
     fn set_values(&mut self, raw: &RawValue) -> Result<(), WrongValue> {
         for (name, raw) in set_fields("values", raw, r#"{"name": 1}"#)? {
             let field = format!("values.{name}");
-            let number = json::number(&field, &json::value(&field, raw)?)?;
+            let value = json::value(&field, raw)?;
+            let number = json::number(&field, &value)?;
+            json::check_scale(&field, &value, number)?;
             if number.is_rounded {
                 self.rounded.push(name.clone());
             }

@@ -4,7 +4,8 @@
 
 use super::own::{LATEST_DIMENSIONS, knows_later_defaults};
 use super::{
-    DEFAULT_DIMENSIONS, IMPORT_MEASURES, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema, SchemaError,
+    ACCESS_LOG, DEFAULT_DIMENSIONS, IMPORT_MEASURES, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema,
+    SchemaError,
 };
 
 /// Prefix of a listed dimension that means the default of its name, like `default.tag`.
@@ -134,7 +135,9 @@ fn make_room<T: PartialEq>(list: &mut Vec<T>, own: &[T], limit: usize) {
 impl Schema {
     /// Returns the names of the default dimensions and measures that this schema lacks or defines otherwise. The dashboard needs them.
     pub fn missing_defaults(&self) -> Vec<String> {
-        let dimensions = DEFAULT_DIMENSIONS.into_iter().filter(|name| self.dimension_index(name).is_none());
+        let dimensions = DEFAULT_DIMENSIONS
+            .into_iter()
+            .filter(|&name| name != ACCESS_LOG && self.dimension_index(name).is_none());
         let measures = Self::default()
             .measures
             .into_iter()

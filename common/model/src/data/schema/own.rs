@@ -3,7 +3,7 @@
 //! The defaults are three groups, in this order. *Early* ones are always defaults. *Later* ones are the user's if settings add them, or name a few
 //! of them in a whole list. The *latest* of those are the user's unless a whole list has all of them, or writes `default.NAME`.
 
-use super::{DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
+use super::{ACCESS_LOG, DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 
 /// Number of the early defaults. Edges fill their values, however settings name them.
@@ -16,7 +16,7 @@ const COPIED_SETS: [&[&str]; 2] = [&[VISIT_ENTRY, VISIT_STORY], &["tag", "subdiv
 const APPENDED_COLUMNS: [&str; 6] =
     [LINK_URL, RECENT_STORY, "depth_gain", "depth_start", "depth_gains", "depth_views"];
 /// Default dimensions of the last group.
-pub const LATEST_DIMENSIONS: &[&str] = DEFAULT_DIMENSIONS.split_at(30).1;
+pub const LATEST_DIMENSIONS: &[&str] = DEFAULT_DIMENSIONS.split_at(35).0.split_at(30).1;
 
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
@@ -89,6 +89,9 @@ impl Schema {
 
     /// Returns the sort key of a column of exported rows. Appended and latest defaults come last, so that the user's columns keep their positions.
     pub fn column_rank(&self, name: &str) -> u8 {
+        if name == ACCESS_LOG && !self.is_own_default(name) {
+            return 3;
+        }
         if self.is_latest_default(name) {
             return 2;
         }

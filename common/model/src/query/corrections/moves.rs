@@ -1,55 +1,24 @@
 //! The addresses of a site's moved pages and hosts.
 
+use super::folders::{Folders, STAR};
+use super::renames::{HashMap, Renames};
 use crate::query::partial::counted_hash;
 use std::borrow::Cow;
 use std::sync::OnceLock;
 use tidemark_proto::v1;
 
-/// Owners choose the keys, so the hasher needs no random seed.
-type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::FixedState>;
-
-/// Moves of one site. Those of hosts apply first.
+/// Moves of one site. Those of hosts apply first, then those of folders, then those of pages.
 #[derive(Debug, Default)]
 pub struct Moves {
     hosts: Renames,
+    folders: Folders,
     pages: Renames,
     current_hashes: OnceLock<HashMap<u64, u64>>,
 }
 
-/// Disjoint sets of names, each with one current name. A chain of moves becomes one set, and a move within a set changes nothing.
-#[derive(Debug, Default)]
-struct Renames {
-    current: HashMap<String, String>,
-    /// By the current name.
-    earlier: HashMap<String, Vec<String>>,
-}
-
-impl Renames {
-    fn add(&mut self, from: &str, to: &str) {
-        let [from, to] =
-            [from, to].map(|name| self.current.get(name).map_or(name, String::as_str).to_owned());
-        if from == to {
-            return;
-        }
-        let mut names = self.earlier.remove(&from).unwrap_or_default();
-        names.push(from);
-        for name in &names {
-            self.current.insert(name.clone(), to.clone());
-        }
-        self.earlier.entry(to).or_default().extend(names);
-    }
-
-    fn contains(&self, name: &str) -> bool {
-        self.current.contains_key(name) || self.earlier.contains_key(name)
-    }
-
-    fn earlier(&self, current: &str) -> &[String] {
-        self.earlier.get(current).map_or(&[], Vec::as_slice)
-    }
-
-    fn largest_set(&self) -> u64 {
-        1 + self.earlier.values().map(Vec::len).max().unwrap_or(0) as u64
-    }
+/// Returns true if a move is for all pages that begin alike.
+pub fn moves_folder(moved: &v1::MovedAddress) -> bool {
+    !moved.is_host && moved.from.ends_with(STAR) && moved.to.ends_with(STAR)
 }
 
 /// Divides a stored URL before its path; `None` for a text like `(other)`.
@@ -67,42 +36,64 @@ impl Moves {
         for host in all.iter().filter(|moved| moved.is_host) {
             moves.hosts.add(&host.from, &host.to);
         }
-        for page in all.iter().filter(|moved| !moved.is_host) {
-            let [from, to] = [&page.from, &page.to].map(|url| moves.on_current_host(url));
+        for folder in all.iter().filter(|moved| moves_folder(moved)) {
+            let [from, to] = [&folder.from, &folder.to].map(|url| moves.on_current_host(url));
+            moves.folders.add(from.trim_end_matches(STAR), to.trim_end_matches(STAR));
+        }
+        for page in all.iter().filter(|moved| !moved.is_host && !moves_folder(moved)) {
+            let [from, to] = [&page.from, &page.to].map(|url| moves.in_current_folder(url));
             moves.pages.add(&from, &to);
         }
         moves
     }
 
-    /// Returns true if a whole host has moved. Then no list can name all moved pages.
-    pub fn has_hosts(&self) -> bool {
-        !self.hosts.current.is_empty()
+    /// Returns true if a whole host or folder has moved. Then no list can name all moved pages.
+    pub fn has_unlisted_pages(&self) -> bool {
+        !self.hosts.is_empty() || !self.folders.is_empty()
     }
 
     fn on_current_host<'a>(&self, url: &'a str) -> Cow<'a, str> {
-        let moved =
-            split_host(url).and_then(|(host, path)| Some(format!("{}{path}", self.hosts.current.get(host)?)));
+        let moved = split_host(url).and_then(|(host, path)| {
+            Some(format!("{}{path}", self.hosts.current(host).filter(|&current| current != host)?))
+        });
         moved.map_or(Cow::Borrowed(url), Cow::Owned)
+    }
+
+    fn in_current_folder<'a>(&self, url: &'a str) -> Cow<'a, str> {
+        let url = self.on_current_host(url);
+        self.folders.current(&url).map_or(url, Cow::Owned)
     }
 
     /// Returns the address under which a page counts.
     pub fn current<'a>(&'a self, url: &'a str) -> Cow<'a, str> {
-        let url = self.on_current_host(url);
-        self.pages.current.get(&*url).map_or(url, |current| Cow::Borrowed(current))
+        let url = self.in_current_folder(url);
+        self.pages.current(&url).map_or(url, Cow::Borrowed)
     }
 
-    /// Returns true if the page of this address has others.
+    /// Returns true if the page of this address may have others.
     pub fn joins(&self, url: &str) -> bool {
-        self.pages.contains(url) || split_host(url).is_some_and(|(host, _)| self.hosts.contains(host))
+        self.pages.current(url).is_some()
+            || self.folders.contains(url)
+            || split_host(url).is_some_and(|(host, _)| self.hosts.current(host).is_some())
+    }
+
+    /// Returns true if pages have moved one by one to this current address.
+    pub(super) fn has_earlier_pages(&self, current: &str) -> bool {
+        !self.pages.earlier(current).is_empty()
+    }
+
+    /// Returns the addresses of a page on current hosts, by its current one.
+    fn paths(&self, current: &str) -> Vec<String> {
+        let pages = self.pages.earlier(current).iter().map(String::as_str).chain([current]);
+        pages.flat_map(|page| self.folders.earlier(page).into_iter().chain([page.to_owned()])).collect()
     }
 
     /// Returns all addresses of a page, each once.
     pub fn addresses(&self, url: &str) -> Vec<String> {
-        let current = self.current(url).into_owned();
         let mut addresses = Vec::new();
-        for page in self.pages.earlier(&current).iter().chain([&current]) {
+        for page in self.paths(&self.current(url)) {
             addresses.push(page.clone());
-            if let Some((host, path)) = split_host(page) {
+            if let Some((host, path)) = split_host(&page) {
                 addresses.extend(self.hosts.earlier(host).iter().map(|earlier| format!("{earlier}{path}")));
             }
         }
@@ -111,28 +102,27 @@ impl Moves {
 
     /// Returns the number of the [addresses](Self::addresses) of a page, by its current one.
     pub(crate) fn count_addresses(&self, current: &str) -> usize {
-        let pages = self.pages.earlier(current).iter().map(String::as_str).chain([current]);
-        pages.map(|page| 1 + split_host(page).map_or(0, |(host, _)| self.hosts.earlier(host).len())).sum()
+        let paths = self.paths(current);
+        paths
+            .iter()
+            .map(|page| 1 + split_host(page).map_or(0, |(host, _)| self.hosts.earlier(host).len()))
+            .sum()
     }
 
     /// Returns true if a test can hold for one address of a page, and not for another.
     pub(crate) fn may_divide_a_page(&self, passes: impl Fn(&str) -> bool) -> bool {
-        self.has_hosts() || self.pages.current.iter().any(|(from, to)| passes(from) != passes(to))
+        self.has_unlisted_pages() || self.pages.pairs().any(|(from, to)| passes(from) != passes(to))
     }
 
     /// Returns an upper bound on the addresses of one page.
     pub(crate) fn most_addresses(&self) -> u64 {
-        self.pages.largest_set() * self.hosts.largest_set()
+        self.pages.largest_set() * self.folders.most_addresses() * self.hosts.largest_set()
     }
 
-    /// Maps the [`counted_hash`] of each earlier address to that of the current one. It knows nothing of hosts.
+    /// Maps the [`counted_hash`] of each earlier address to that of the current one. It knows nothing of hosts and folders.
     pub(crate) fn current_hashes(&self, site: &str) -> &HashMap<u64, u64> {
         self.current_hashes.get_or_init(|| {
-            self.pages
-                .current
-                .iter()
-                .map(|(from, to)| (counted_hash(site, from), counted_hash(site, to)))
-                .collect()
+            self.pages.pairs().map(|(from, to)| (counted_hash(site, from), counted_hash(site, to))).collect()
         })
     }
 }
@@ -170,6 +160,42 @@ mod tests {
         assert_eq!((moves.most_addresses(), moves.count_addresses("/b")), (4, 4));
         for other in ["", "(other)", "https://old.example.org/a"] {
             assert_eq!(moves.addresses(other), [other]);
+        }
+    }
+
+    #[test]
+    fn a_star_moves_the_pages_of_a_folder_and_no_others() {
+        let moves = moves(&[("/blog/*", "/news/*"), ("/news/old/*", "/archive/*"), ("/blog/a", "/b")]);
+        for (url, current) in [
+            ("/blog/x?p=1", "/news/x?p=1"),
+            ("/blog/old/x", "/archive/x"),
+            ("/news/a", "/b"),
+            ("/blogger", "/blogger"),
+        ] {
+            assert_eq!(moves.current(url), current);
+        }
+        assert_eq!(moves.addresses("/blog/old/x"), ["/news/old/x", "/blog/old/x", "/archive/x"]);
+        assert_eq!(moves.addresses("/b"), ["/blog/a", "/news/a", "/b"]);
+    }
+
+    #[test]
+    fn any_moves_divide_the_addresses_into_pages() {
+        let names = ["/*", "/a/*", "/b/*", "/a/b/*", "/a/a/*", "/a/x", "/b/x"];
+        let pairs = Vec::from_iter(names.iter().flat_map(|&from| names.map(|to| (from, to))));
+        let urls = ["/x", "/a/x", "/b/x", "/a/a/x", "/a/b/x", "/b/a/x", "/a/a/a/x", "/a/b/a/b/x"];
+        for list in pairs.iter().flat_map(|&first| pairs.iter().map(move |&second| [first, second])) {
+            let moves = moves(&list);
+            for url in urls {
+                let current = moves.current(url);
+                let mut addresses = moves.addresses(url);
+                assert!(addresses.iter().any(|other| other == url), "{list:?} {url}");
+                assert!(addresses.iter().all(|other| moves.current(other) == current), "{list:?} {url}");
+                assert!(addresses.len() == 1 || moves.joins(url), "{list:?} {url}");
+                addresses.sort_unstable();
+                addresses.dedup();
+                assert_eq!(addresses.len(), moves.count_addresses(&current), "{list:?} {url}");
+                assert!(addresses.len() as u64 <= moves.most_addresses(), "{list:?} {url}");
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The rule for facts chooses an agreed value whichever readers decide. Fewer days would prove nothing: the readers of a quiet page can be years apart.
 
+use super::counts::{CountedPage, PageCount};
 use super::regroup::PageRows;
 use crate::data::events::list::SEPARATOR;
 use crate::data::frames::cardinality::OTHER;
@@ -28,7 +29,7 @@ struct StatedPage {
 }
 
 impl StatedValues {
-    /// Reads packed rows by URL and by the fact.
+    /// Reads packed rows by URL and by the fact. Packed pages do not keep their times of publication, so that fact only tells which pages have one.
     pub fn new(rows: PageRows<'_>, fact: Fact) -> Self {
         let Some(group) = rows.group(fact.name()) else { return Self::default() };
         let group = &rows.partial.groups[group];
@@ -37,7 +38,10 @@ impl StatedValues {
             let id = group.ids[row];
             // `(other)` hides values, which may differ.
             let value = (!group.values.get(id).contains(OTHER)).then_some(id);
-            for hash in rows.counted_pages(row).map(|page| page.hash()) {
+            let stating = rows
+                .counted_pages(row)
+                .filter(|page| fact != Fact::PublishedAt || page.is_in(PageCount::Stories));
+            for hash in stating.map(CountedPage::hash) {
                 let entry = pages.entry(mix(hash), |page| page.hash == hash, |page| mix(page.hash));
                 let page = entry.or_insert(StatedPage { hash, value }).into_mut();
                 if page.value != value {
@@ -84,6 +88,11 @@ impl Agreement {
         let Some((oldest, later)) = self.periods.split_first() else { return false };
         oldest.pages.iter().any(|page| page.value.is_none())
             || later.iter().flat_map(|days| days.pages.iter()).any(|page| self.value(page.hash).is_none())
+    }
+
+    /// Returns true if some view has stated the fact for the page with this hash.
+    pub(super) fn has_page(&self, hash: u64) -> bool {
+        self.periods.iter().any(|days| days.page(hash).is_some())
     }
 
     pub(super) fn value(&self, hash: u64) -> Option<&str> {

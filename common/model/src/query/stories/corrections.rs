@@ -1,7 +1,7 @@
 //! Pages whose views disagree about a fact, as after a corrected byline.
 
 use super::agreement::Agreement;
-use super::counts::CountedPage;
+use super::counts::{CountedPage, PageCount};
 use super::fields::WantedPages;
 use super::regroup::{PageRows, value};
 use super::{SITE, URL, with_all_rows};
@@ -34,6 +34,10 @@ pub struct Corrections {
     disputed: BTreeMap<u64, Vec<Fact>>,
     /// Those of these pages whose URLs are known so far.
     pub names: PageNames,
+    /// By hash and time step: stories that some rows show without their time of publication, as the views of an app do.
+    dated: BTreeMap<(u64, u32), CountedPage>,
+    /// Hashes of the pages whose views of some step have no such time at all.
+    undated: Vec<u64>,
 }
 
 impl Corrections {
@@ -49,6 +53,7 @@ impl Corrections {
         for same in pages.chunk_by_mut(|a, b| a.page.hash() == b.page.hash()) {
             for &(fact, group) in &groups {
                 let differs = if fact == Fact::PublishedAt {
+                    corrections.note_missing_times(same);
                     times_differ(same)
                 } else {
                     names_differ(same, rows, group)
@@ -59,6 +64,38 @@ impl Corrections {
             }
         }
         corrections.with_names(rows)
+    }
+
+    fn note_missing_times(&mut self, same: &mut [PageInRow]) {
+        same.sort_unstable_by_key(|seen| seen.step);
+        for step in same.chunk_by(|a, b| a.step == b.step) {
+            let page = CountedPage(step.iter().fold(0, |bits, seen| bits | seen.page.0));
+            if !page.is_in(PageCount::Stories) {
+                self.undated.extend((self.undated.last() != Some(&page.hash())).then_some(page.hash()));
+            } else if step.iter().any(|seen| !seen.page.is_in(PageCount::Stories)) {
+                self.dated.insert((page.hash(), step[0].step), page);
+            }
+        }
+    }
+
+    /// Returns true if views of other days may show that a page is a story.
+    pub const fn has_undated_pages(&self) -> bool {
+        !self.undated.is_empty()
+    }
+
+    /// Lets the facts decide for the pages that have a time of publication only on other days.
+    #[must_use]
+    pub fn with_stories(mut self, stories: &Agreement, rows: PageRows<'_>) -> Self {
+        for hash in std::mem::take(&mut self.undated).into_iter().filter(|&hash| stories.has_page(hash)) {
+            let facts = self.disputed.entry(hash).or_default();
+            facts.extend((!facts.contains(&Fact::PublishedAt)).then_some(Fact::PublishedAt));
+        }
+        self.with_names(rows)
+    }
+
+    /// Returns a page of a time step with the counts that any of its rows give it.
+    pub(super) fn dated(&self, page: CountedPage, step: u32) -> CountedPage {
+        self.dated.get(&(page.hash(), step)).copied().unwrap_or(page)
     }
 
     /// Finds the pages of these rows that have no agreed value; `None` if a filter cannot list them.
@@ -77,7 +114,7 @@ impl Corrections {
 
     fn with_names(mut self, rows: PageRows<'_>) -> Self {
         if !self.disputed.is_empty() {
-            self.names = find_names(rows, &self.unnamed());
+            self.names.extend(find_names(rows, &self.unnamed()));
         }
         self
     }
@@ -134,9 +171,8 @@ fn names_differ(same: &[PageInRow], rows: PageRows<'_>, group: usize) -> bool {
     same.len() > 1 && names.next().is_some_and(|first| names.any(|name| name != first))
 }
 
-/// Returns true if the times of one page give it two counts within a step. Any story is new in one step and old in the next.
-fn times_differ(same: &mut [PageInRow]) -> bool {
-    same.sort_unstable_by_key(|seen| seen.step);
+/// Returns true if the times of one page give it two counts within a step. Any story is new in one step and old in the next. The steps ascend.
+fn times_differ(same: &[PageInRow]) -> bool {
     same.chunk_by(|a, b| a.step == b.step)
         .any(|step| CountedPage(step.iter().fold(0, |bits, seen| bits | seen.page.0)).is_disputed())
 }

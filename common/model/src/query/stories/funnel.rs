@@ -6,6 +6,7 @@
 //! 1. Each step is a plain query, whose filters select its events. Its measure lists their [visitors and times](crate::data::frames::measure::moments).
 //! 2. [`Counts::add_visitors`] keeps each visitor's earliest event of the first step, then the earliest one of the second step from that time on,
 //!    and so on. An earlier event never leaves fewer chances than a later one, so this finds every visitor who took the steps.
+//!    One event takes one step. If two steps can have the same events, a further query finds these.
 //! 3. Days add up, and so do parts of the visitors. That bounds the memory, and a day that has ended is counted once.
 //!
 //! The day is that of the site's calendar, so that the days of a range add up, and each can be kept.
@@ -17,13 +18,13 @@ use super::{filter_by, first_group, page_pattern, row_limit, text};
 use crate::data::digits::thousands;
 use crate::data::excerpt::quoted;
 use crate::data::frames::measure::MeasureColumn;
-use crate::data::frames::measure::moments::VisitorPart;
+use crate::data::frames::measure::moments::{Moments, VisitorPart};
 use crate::data::schema::{Aggregate, Schema};
 use crate::data::time::{BucketStart, EventTime, Granularity};
 use crate::data::web::visits::{RECENT_STORY, VISIT_STORY};
 use crate::query::partial::Partial;
 use crate::query::{MAX_FILTER_VALUES, Query, QueryError, kind_filter_name};
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use std::ops::Range;
 use tidemark_proto::v1;
 use v1::value::Kind;
@@ -116,7 +117,28 @@ fn is_for_last_step(filter: &v1::Filter, schema: &Schema) -> bool {
     is_of_conversion(name, schema) || [VISIT_STORY, RECENT_STORY].contains(&name)
 }
 
-/// The events of one step.
+/// Returns true if one event can belong to both steps.
+fn may_overlap(a: &v1::GoalStep, b: &v1::GoalStep) -> bool {
+    let [(start_a, has_star_a), (start_b, has_star_b)] = [a, b].map(|step| {
+        step.url.split_once('*').map_or((step.url.as_str(), step.url.is_empty()), |(start, _)| (start, true))
+    });
+    event_kind(a) == event_kind(b)
+        && (start_a == start_b
+            || (has_star_a && start_b.starts_with(start_a))
+            || (has_star_b && start_a.starts_with(start_b)))
+}
+
+fn event_kind(step: &v1::GoalStep) -> &str {
+    if step.url.is_empty() { &step.kind } else { "view" }
+}
+
+/// Returns the positions of the pairs of steps that can have the same events, the earlier step first.
+pub fn overlaps(steps: &[v1::GoalStep]) -> Vec<[usize; 2]> {
+    let pairs = (0..steps.len()).flat_map(|later| (0..later).map(move |earlier| [earlier, later]));
+    pairs.filter(|&[earlier, later]| may_overlap(&steps[earlier], &steps[later])).collect()
+}
+
+/// The events of one step, or those that two steps have in common.
 #[derive(Debug)]
 pub struct StepEvents(v1::Query);
 
@@ -129,8 +151,7 @@ impl StepEvents {
         let v1::Query { site, timezone, filters, .. } = &asked.wire;
         let mut all = Vec::new();
         for step in steps {
-            let kind = if step.url.is_empty() { &step.kind } else { "view" };
-            let mut filters = vec![filter_by(kind_filter_name(schema), [kind])];
+            let mut filters = vec![filter_by(kind_filter_name(schema), [event_kind(step)])];
             if !step.url.is_empty() {
                 filters.extend(page_pattern::filters(&step.url));
             }
@@ -148,6 +169,16 @@ impl StepEvents {
             }
         }
         all
+    }
+
+    /// Returns the events that another step has, too.
+    #[must_use]
+    pub fn shared_with(&self, other: &Self) -> Self {
+        let mut query = self.0.clone();
+        query
+            .filters
+            .extend(other.0.filters.iter().filter(|filter| !self.0.filters.contains(filter)).cloned());
+        Self(query)
     }
 
     /// Returns the query for the pages that pass a filter like `url.author`, which nodes do not know; `None` if there is no such filter left.
@@ -204,37 +235,64 @@ struct StepCounts {
     events_with_visitor: u64,
 }
 
+fn columns(partial: &Partial) -> (&[u64], &[Moments]) {
+    let [MeasureColumn::Integers(events), MeasureColumn::Moments(_, buckets)] = &partial.measures[..] else {
+        unreachable!("these are the measures of a step")
+    };
+    (events, buckets)
+}
+
+/// Returns the visitor and the time of each event.
+fn moments(partial: &Partial, is_coarse: bool) -> impl Iterator<Item = (u64, u64)> {
+    partial.time.iter().zip(columns(partial).1).flat_map(move |(&start_s, moments)| {
+        let start_ms = u64::from(start_s) * 1_000;
+        moments.iter().map(move |(visitor, offset_ms)| {
+            (visitor, start_ms + if is_coarse { 0 } else { offset_ms.into() })
+        })
+    })
+}
+
+/// Returns the moments at which two steps have one event together, and no other one.
+fn only_events(both: &Partial, steps: [&Partial; 2], is_coarse: bool) -> impl Iterator<Item = (u64, u64)> {
+    let mut counts: HashMap<(u64, u64), u32> = moments(both, is_coarse).map(|moment| (moment, 0)).collect();
+    for moment in steps.into_iter().flat_map(|step| moments(step, is_coarse)) {
+        if let Some(count) = counts.get_mut(&moment) {
+            *count += 1;
+        }
+    }
+    counts.into_iter().filter_map(|(moment, count)| (count <= 2).then_some(moment))
+}
+
 impl Counts {
-    /// Adds a part of one day's visitors, given the partial of each step. It takes up to three times their memory.
-    pub fn add_visitors(&mut self, partials: &[&Partial]) {
+    /// Adds a part of one day's visitors, given the partial of each step, and then that of each of the [`overlaps`]. It takes up to three times
+    /// their memory.
+    pub fn add_visitors(&mut self, partials: &[&Partial], overlaps: &[[usize; 2]]) {
         // An exact time cannot be compared with a bucket, so one cold table decides for its whole day.
         let is_coarse = partials.iter().any(|partial| !partial.facts.from_tables.is_empty());
         self.has_coarse_times |= is_coarse;
-        let mut previous: Option<HashMap<u64, u64>> = None;
-        for (counts, partial) in self.steps.iter_mut().zip(partials) {
-            let [MeasureColumn::Integers(events), MeasureColumn::Moments(_, buckets)] = &partial.measures[..]
-            else {
-                unreachable!("these are the measures of a step")
-            };
+        let (steps, shared) = partials.split_at(partials.len() - overlaps.len());
+        // By step: the time at which each visitor has taken it.
+        let mut taken: Vec<HashMap<u64, u64>> = Vec::new();
+        for (step, (counts, partial)) in self.steps.iter_mut().zip(steps).enumerate() {
             // Each part counts the events of all visitors.
-            counts.events = events.iter().sum();
+            counts.events = columns(partial).0.iter().sum();
+            counts.events_with_visitor += columns(partial).1.iter().map(Moments::count).sum::<u64>();
+            let mut used = HashSet::new();
+            for (&[earlier, _], both) in overlaps.iter().zip(shared).filter(|([_, later], _)| *later == step)
+            {
+                let only = only_events(both, [steps[earlier], partial], is_coarse);
+                used.extend(only.filter(|(visitor, time_ms)| taken[earlier].get(visitor) == Some(time_ms)));
+            }
             let mut earliest: HashMap<u64, u64> = HashMap::new();
-            for (&start_s, moments) in partial.time.iter().zip(buckets) {
-                counts.events_with_visitor += moments.count();
-                for (visitor, offset_ms) in moments.iter() {
-                    let time_ms =
-                        u64::from(start_s) * 1_000 + if is_coarse { 0 } else { u64::from(offset_ms) };
-                    if previous
-                        .as_ref()
-                        .is_none_or(|times| times.get(&visitor).is_some_and(|&since| since <= time_ms))
-                    {
-                        let first = earliest.entry(visitor).or_insert(time_ms);
-                        *first = time_ms.min(*first);
-                    }
+            for (visitor, time_ms) in moments(partial, is_coarse).filter(|moment| !used.contains(moment)) {
+                if taken.last().is_none_or(|times| times.get(&visitor).is_some_and(|&since| since <= time_ms))
+                {
+                    let first = earliest.entry(visitor).or_insert(time_ms);
+                    *first = time_ms.min(*first);
                 }
             }
             counts.visitors += earliest.len() as u64;
-            previous = Some(earliest);
+            taken.push(earliest);
         }
     }
 

@@ -215,7 +215,7 @@ fn only_value(filter: &v1::Filter) -> Option<&str> {
     (readings.is_empty() || written == *whole || written == format!("\"{whole}\"")).then(|| whole.trim())
 }
 
-fn has_one_currency(query: &v1::Query) -> bool {
+pub(super) fn has_one_currency(query: &v1::Query) -> bool {
     let selected =
         query.filters.iter().filter(|filter| filter.r#in.len() == 1).map(|filter| &filter.dimension);
     query.group_by.iter().chain(selected).any(|name| CURRENCY_FIELDS.contains(&name.as_str()))

@@ -376,10 +376,8 @@ impl<'a> Merger<'a> {
             self.new_bytes += sketch_bytes(column, target).saturating_sub(bytes_before);
         }
         if plan.counts_pages {
-            self.add_pages(
-                target,
-                source.counted_pages(row).filter(|&page| plan.corrections.get(page).is_none()),
-            );
+            let pages = source.counted_pages(row).filter(|&page| plan.corrections.get(page).is_none());
+            self.add_pages(target, pages.map(|page| plan.corrections.dated(page, source.partial.time[row])));
         }
         Ok(())
     }
@@ -395,6 +393,7 @@ impl<'a> Merger<'a> {
         let Self { plan, source, .. } = *self;
         let Some((PageName { site, url }, disputed)) = plan.corrections.get(page) else { return Ok(()) };
         let facts = known.get(site, url);
+        page = plan.corrections.dated(page, source.partial.time[row]);
         let mut choices = choices.to_vec();
         for &fact in disputed {
             if fact == Fact::PublishedAt {

@@ -14,10 +14,10 @@ use serde::Deserialize;
 use serde_json::json;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::time::EventTime;
+use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::owner::Content;
 use tidemark_model::owner::correction::{self, IMPORTED};
-use tidemark_model::query::corrections::Corrections;
+use tidemark_model::query::corrections::{Corrections, moves_folder};
 use tidemark_model::query::kind_filter_name;
 use tidemark_proto::v1::{self, value::Kind};
 use tidemark_server::access::Caller;
@@ -47,6 +47,8 @@ struct FilteredEvents {
     to: String,
     #[serde(default)]
     filters: Vec<v1::Filter>,
+    #[serde(default)]
+    ongoing: bool,
 }
 
 #[derive(Deserialize)]
@@ -65,8 +67,15 @@ struct Move {
 
 const FROM: Field = Field::required("from", Text);
 const TO: Field = Field::required("to", Text);
-const EVENTS: Shape =
-    Object("FilteredEvents", &[FROM, TO, Field::optional("filters", List(&Shape::ANY_OBJECT))]);
+const EVENTS: Shape = Object(
+    "FilteredEvents",
+    &[
+        FROM,
+        TO,
+        Field::optional("filters", List(&Shape::ANY_OBJECT)),
+        Field::optional("ongoing", Boolean).about("Hides all later events that pass the filters, too."),
+    ],
+);
 const ORDER: Shape = Object("StoredOrder", &[Field::required("id", Text), Field::required("time", Text)]);
 const MOVE: Shape = Object("Move", &[FROM, TO]);
 
@@ -93,20 +102,23 @@ impl RecordRequest for NewCorrection {
         let moves = earlier.moves(&site);
         let mut reply = json!({});
         match (self.events, self.order, self.page, self.host) {
-            (Some(FilteredEvents { from, to, filters }), None, None, None) => {
+            (Some(FilteredEvents { from, to, filters, ongoing }), None, None, None) => {
                 let query = v1::Query { site: site.clone(), from, to, filters, ..counting() };
                 let plan = app.queries.plan(&query, app.queries.now());
-                new.hidden.push(
-                    plan.and_then(|plan| correction::hide_matching(&plan, moves))
-                        .map_err(AnswerError::from)?,
-                );
+                let mut hidden = plan.and_then(|plan| correction::hide_matching(&plan, moves));
+                if ongoing {
+                    hidden = hidden.and_then(correction::hide_later_ones);
+                }
+                new.hidden.push(hidden.map_err(AnswerError::from)?);
             }
             (None, Some(order), None, None) => {
                 (new.hidden, reply) = Box::pin(order::hide(app, caller, &site, order)).await?;
             }
             (None, None, Some(Move { from, to }), None) => {
                 new.moves = correction::move_page(&site, &from, &to, moves).map_err(AnswerError::from)?;
-                new.summary = format!("The page {} has moved to {}", new.moves[0].from, new.moves[0].to);
+                let first = &new.moves[0];
+                let (subject, verb) = if moves_folder(first) { ("pages", "have") } else { ("page", "has") };
+                new.summary = format!("The {subject} {} {verb} moved to {}", first.from, first.to);
             }
             (None, None, None, Some(Move { from, to })) => {
                 new.moves = correction::move_host(&site, &from, &to, moves).map_err(AnswerError::from)?;
@@ -169,7 +181,10 @@ async fn without_and_with(
     query: v1::Query,
 ) -> Result<[v1::Answer; 2], ApiError> {
     let site = &hidden[0].site;
-    let query = in_period(site, &correction::hidden_period(hidden), query);
+    let period = correction::hidden_period(hidden);
+    // Events that go on have no end.
+    let end = period.end.min(BucketStart::containing(app.queries.now().max(period.start)).end());
+    let query = in_period(site, &(period.start..end), query);
     let job = app.queries.admit_for(&Reader::new(site, caller))?;
     app.screens.share_snapshot(&job);
     let all = others.iter().chain(hidden).cloned().collect();

@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use tidemark_model::data::calendar::{ALL_SITES, Timezone};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::change::{ERASE_AFTER, INVITATION_LIFETIME, is_invited};
+use tidemark_model::owner::change::ERASE_AFTER;
+use tidemark_model::owner::links::{INVITATION_LIFETIME, is_invited};
 use tidemark_model::owner::{self, Content, Role};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -167,7 +168,7 @@ impl RecordRequest for NewPerson {
             role: self.role.to_string(),
             invitation_hash: hash_secret(&secret),
             invitation_expires_ms: app.queries.now().plus(INVITATION_LIFETIME).as_unix_ms(),
-            keys: Vec::new(),
+            ..v1::Person::default()
         };
         Ok(Draft {
             id: self.id,
@@ -243,7 +244,7 @@ impl RecordRequest for NewMail {
 }
 
 /// Accepts only plain addresses, which mean the same in every header.
-fn is_mail_address(text: &str) -> bool {
+pub(super) fn is_mail_address(text: &str) -> bool {
     let has_words = |part: &str, signs: &str| {
         part.split('.').all(|word| {
             !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || signs.contains(letter))
@@ -290,6 +291,7 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
         None => json!({}),
     };
     json["id"] = json!(record.id);
+    json["sites"] = json!(record.sites);
     json["kind"] = json!(kind(record));
     json["author"] = json!(owner::person_name(&record.author).unwrap_or(&record.author));
     json["isSuspended"] = json!(record.is_suspended);

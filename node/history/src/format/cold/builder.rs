@@ -116,6 +116,7 @@ pub(crate) struct SliceBuilder {
     newest_event_ms: Option<i64>,
     capped: u64,
     lacks_more: bool,
+    repeats_visitors: bool,
 }
 
 impl SliceBuilder {
@@ -130,6 +131,7 @@ impl SliceBuilder {
             newest_event_ms: None,
             capped: 0,
             lacks_more: false,
+            repeats_visitors: false,
         }
     }
 
@@ -207,6 +209,7 @@ impl SliceBuilder {
             self.add_facts(bucket, facts);
         }
         self.capped |= slice.head.capped;
+        self.repeats_visitors |= slice.head.repeats_visitors;
         self.lacks_more |= slice.head.lacks_more && slice.head.events > 0;
     }
 
@@ -229,8 +232,8 @@ impl SliceBuilder {
     /// if it equals one of these events. If its view is in another slice, it loses those that no other visitor has here.
     pub(crate) fn forget(&mut self, visitor: u64, schema: &Schema) -> u64 {
         let kinds = &self.fields[KIND];
-        let (marks, others): (Vec<usize>, Vec<usize>) =
-            (0..self.buckets.len()).partition(|&at| self.visitors[at] == 0 && is_mark(kinds.texts.get(kinds.id(at))));
+        let (marks, others): (Vec<usize>, Vec<usize>) = (0..self.buckets.len())
+            .partition(|&at| self.visitors[at] == 0 && is_mark(kinds.texts.get(kinds.id(at))));
         let (events, others): (Vec<usize>, Vec<usize>) =
             others.into_iter().partition(|&at| self.visitors[at] == visitor);
         let buckets = BTreeSet::from_iter(events.iter().map(|&at| self.buckets[at]));
@@ -278,11 +281,31 @@ impl SliceBuilder {
 
     /// Returns the slice; `None` if it has neither events nor facts.
     pub(crate) fn finish(self) -> Option<Slice> {
-        let Self { day, fields, buckets, visitors, values, mut facts, newest_event_ms, capped, lacks_more } = self;
+        let Self {
+            day,
+            fields,
+            buckets,
+            visitors,
+            values,
+            mut facts,
+            newest_event_ms,
+            capped,
+            lacks_more,
+            repeats_visitors,
+        } = self;
         let len = buckets.len();
         let first = *buckets.iter().chain(facts.keys()).min()?;
         let last = *buckets.iter().chain(facts.keys()).max()?;
-        let mut head = SliceHead { day, first, last, events: len, visitors: Visitors::Hashes(0), capped, lacks_more };
+        let mut head = SliceHead {
+            day,
+            first,
+            last,
+            events: len,
+            visitors: Visitors::Hashes(0),
+            capped,
+            lacks_more,
+            repeats_visitors,
+        };
         let offsets: Vec<u32> = buckets.iter().map(|&bucket| head.offset_of(bucket)).collect();
         count_events(&head, &offsets, newest_event_ms, &mut facts);
 

@@ -144,6 +144,8 @@ pub(super) struct SliceMessage {
     /// Without it, `keys` may end before the field of the dimensions outside the schema.
     #[prost(bool, tag = "18")]
     has_more: bool,
+    #[prost(bool, tag = "19")]
+    repeats_visitors: bool,
 }
 
 impl SliceMessage {
@@ -169,6 +171,7 @@ impl SliceMessage {
             seed: if let Visitors::Numbers(seed) = head.visitors { Some(seed) } else { None },
             capped: head.capped,
             has_more: !head.lacks_more,
+            repeats_visitors: head.repeats_visitors,
             ..Self::default()
         }
     }
@@ -201,6 +204,7 @@ impl SliceMessage {
             visitors,
             capped: self.capped,
             lacks_more: !self.has_more,
+            repeats_visitors: self.repeats_visitors,
         })
     }
 }

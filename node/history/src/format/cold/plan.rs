@@ -143,7 +143,8 @@ impl ColdFooter {
             let is_named = is_grouped || !predicates.is_empty() || (field == URL && request.pages.is_some());
             is_named.then_some(NamedField { field, name, predicates, is_grouped })
         };
-        let mut fields = Vec::from_iter(std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named));
+        let mut fields =
+            Vec::from_iter(std::iter::once((URL, Field::Url)).chain(dimensions).filter_map(named));
         fields.extend((!own_names.is_empty()).then(|| NamedField {
             field: more_field(schema),
             name: Field::Dimension(MORE_PREFIX.to_owned()),
@@ -416,7 +417,9 @@ impl ColdPlan {
         measure: &PlannedMeasure,
     ) -> Option<usize> {
         let [named] = &self.fields[..] else { return None };
-        let has_totals = has_totals(named.field, self.footer.schema()) && slice.totals.is_some() && measure.totals.is_some();
+        let has_totals = has_totals(named.field, self.footer.schema())
+            && slice.totals.is_some()
+            && measure.totals.is_some();
         // The nodes of other shards may read the events instead.
         let has_all_events =
             self.request.shards.is_none() || (named.field == URL && section_plan.is_unsalted);

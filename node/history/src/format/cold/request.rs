@@ -84,8 +84,8 @@ impl ColdRequest {
             let first = BucketStart::containing(days[0].time());
             divide(query, Span::until(first, days[days.len() - 1].end()), &mut spans);
         }
-        // The hash of a page does not tell which one it has on another host.
-        let has_known_hashes = !query.corrections.all_moves().any(|(_, moves)| moves.has_hosts());
+        // The hash of a page does not tell which one it has on another host, or in another folder.
+        let has_known_hashes = !query.corrections.all_moves().any(|(_, moves)| moves.has_unlisted_pages());
         Self {
             purpose: Purpose::Answer,
             site: query.site.only().map(str::to_owned),

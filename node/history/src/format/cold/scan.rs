@@ -94,12 +94,15 @@ impl ColdPlan {
         if let (Some(first), Some(last), false) =
             (request.spans.first(), request.spans.last(), names.is_empty())
         {
-            facts.note_gap_with(Cause::NotKept, format!(
-                "{} to {} (UTC) has no raw events left for {}: ask for later days",
-                DayStart::of(first.first),
-                DayStart::of(last.last),
-                names.join(" and "),
-            ));
+            facts.note_gap_with(
+                Cause::NotKept,
+                format!(
+                    "{} to {} (UTC) has no raw events left for {}: ask for later days",
+                    DayStart::of(first.first),
+                    DayStart::of(last.last),
+                    names.join(" and "),
+                ),
+            );
         }
     }
 }
@@ -118,7 +121,13 @@ pub(super) struct ScanOutput<'a> {
 impl<'a> ScanOutput<'a> {
     pub(super) fn new(plan: &'a ColdPlan) -> Self {
         let frames = FrameBuilder::new(Arc::new(plan.schema()), plan.footer.shards(), None);
-        Self { plan, frames, frames_memory: plan.allowance.meter(), rows: ColdRows::default(), lacks_more: false }
+        Self {
+            plan,
+            frames,
+            frames_memory: plan.allowance.meter(),
+            rows: ColdRows::default(),
+            lacks_more: false,
+        }
     }
 
     pub(super) fn finish(mut self) -> Result<ColdRows, SegmentError> {
@@ -351,6 +360,12 @@ impl SiteScan<'_, '_> {
                 field.checked_sub(DIMENSIONS).map_or("moved page", |at| &dimensions[at])
             ));
         }
+        if slice.head.repeats_visitors && self.plan.has(Aggregate::reads_visitors) {
+            facts.note_gap_with(Cause::NotKept, format!(
+                "events of {} (UTC) came after its visitors had become anonymous, so visitors may be too high: ask for other days",
+                DayStart::of(slice.head.first),
+            ));
+        }
         let named = self.plan.stored_fields().iter().filter_map(|named| named.field.checked_sub(DIMENSIONS));
         let capped = named.filter(|&dimension| slice.head.is_capped(dimension));
         facts.capped.extend(capped.map(|dimension| dimensions[dimension].clone()));
@@ -426,7 +441,12 @@ impl SiteScan<'_, '_> {
             texts.push(self.texts_of_rows(named.field)?);
         }
         let own = self.state.own_values.take().unwrap_or_default();
-        std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(self.site, &texts, &own.by_name, builder);
+        std::mem::replace(&mut self.state.rows, SiteRows::new(self.plan)).finish(
+            self.site,
+            &texts,
+            &own.by_name,
+            builder,
+        );
         Ok(())
     }
 }

@@ -48,6 +48,8 @@ pub(crate) struct SliceHead {
     pub(super) capped: u64,
     /// The writer has dropped the dimensions outside the schema. New slices keep them.
     pub(super) lacks_more: bool,
+    /// Other events of its day had become anonymous before, so a visitor of both counts twice.
+    pub(crate) repeats_visitors: bool,
 }
 
 const _: () = assert!(tidemark_model::data::schema::MAX_DIMENSIONS <= u64::BITS as usize);
@@ -102,6 +104,11 @@ impl SliceHead {
     /// Returns whether its visitors can be found.
     pub(crate) const fn has_hashes(&self) -> bool {
         matches!(self.visitors, Visitors::Hashes(1..))
+    }
+
+    /// Returns true if its visitors cannot be matched with those of later events.
+    pub(crate) const fn is_anonymous(&self) -> bool {
+        self.events > 0 && matches!(self.visitors, Visitors::Numbers(_) | Visitors::Pseudonyms(1..))
     }
 
     /// Returns true if values of the dimension at this position were beyond the limit.

@@ -3,7 +3,7 @@
 pub(super) mod buckets;
 pub(super) mod visitors;
 
-use super::slice::{has_totals, Events, KIND, Slice, URL, Visitors};
+use super::slice::{Events, KIND, Slice, URL, Visitors, has_totals};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
@@ -196,7 +196,16 @@ mod tests {
         let first = BucketStart::containing(EventTime::from_unix_ms(1_773_144_000_000));
         let day = LocalDay::of(first, &Calendar::default());
         let slice = Slice {
-            head: SliceHead { day, first, last: first, events: 3, visitors: Visitors::Hashes(3), capped: 0, lacks_more: false },
+            head: SliceHead {
+                day,
+                first,
+                last: first,
+                events: 3,
+                visitors: Visitors::Hashes(3),
+                capped: 0,
+                lacks_more: false,
+                repeats_visitors: false,
+            },
             keys: vec![
                 vec!["/".to_owned()],
                 [OTHER_REQUEST, "view", "visit_continued"].map(str::to_owned).into(),

@@ -294,7 +294,9 @@ impl SectionWriter {
         for (measure, totals) in totals.0.iter().enumerate() {
             self.site_totals[measure].resize(self.site_total_rows as usize + 1);
             self.site_totals[measure].merge_rows(&totals.site, &[self.site_total_rows]);
-            for (field, numbers) in totals.by_key.iter().enumerate().filter(|&(field, _)| has_totals(field, schema)) {
+            for (field, numbers) in
+                totals.by_key.iter().enumerate().filter(|&(field, _)| has_totals(field, schema))
+            {
                 self.chunk(Chunk::Field(field as u8, FieldPart::Totals(measure as u8))).extend(numbers);
             }
         }

@@ -120,7 +120,8 @@ impl InputLoader {
         shards: &Range<u32>,
     ) -> Result<LoadedInputs, JobError> {
         let mut loaded = LoadedInputs::default();
-        let inputs = stream::iter(group.inputs.clone()).map(|input| self.load_input(input, shards.clone(), group.hidden.clone()));
+        let inputs = stream::iter(group.inputs.clone())
+            .map(|input| self.load_input(input, shards.clone(), group.hidden.clone()));
         let mut inputs = inputs.buffered(self.parallel);
         while let Some(part) = inputs.try_next().await? {
             loaded.add(part);
@@ -152,7 +153,8 @@ impl InputLoader {
     ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
-        let request = ColdRequest { shards, hidden, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
+        let request =
+            ColdRequest { shards, hidden, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
         let mut part = LoadedPart { of_days: true, ..LoadedPart::default() };
         for frame in self.segment_store.cold_rows(footer, request).await?.frames {
             let start_of = |site: &str| day_rows.start_of(site, frame.start());
@@ -166,7 +168,12 @@ impl InputLoader {
         Ok(part)
     }
 
-    async fn load_input(&self, input: SegmentInput, shards: Range<u32>, hidden: Vec<Arc<HiddenEvents>>) -> Result<LoadedPart, JobError> {
+    async fn load_input(
+        &self,
+        input: SegmentInput,
+        shards: Range<u32>,
+        hidden: Vec<Arc<HiddenEvents>>,
+    ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let wanted = shards.clone().filter_map(|shard| count.shard(shard)).collect();
         let mut selection = Selection { shards: Some(wanted), ..input.selection };

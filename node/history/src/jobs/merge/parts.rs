@@ -5,6 +5,7 @@
 
 use super::returning::ReturningVisitors;
 use crate::catalog::History;
+use crate::catalog::part::{SiteHash, has_buckets};
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use crate::format::cold::{LocalDay, OldEvents, SectionReader, Slice, SliceBuilder, SliceHead};
@@ -67,6 +68,10 @@ pub(super) async fn merge_parts(
     replace_cold(context, history, reason, &changes).await
 }
 
+fn is_month(part: &v1::Segment) -> bool {
+    matches!(ColdKind::of(part), Some(ColdKind::Month { .. }))
+}
+
 /// Slice of an input.
 #[derive(Clone, Copy)]
 struct SlicePlace {
@@ -92,7 +97,6 @@ struct Merger<'a> {
 impl<'a> Merger<'a> {
     async fn run(context: &'a JobContext, merge: &'a PartMerge) -> Result<Vec<WrittenCold>, JobError> {
         let store = context.segments();
-        let is_month = |part: &v1::Segment| matches!(ColdKind::of(part), Some(ColdKind::Month { .. }));
         let (months, days): (Vec<_>, Vec<_>) = merge.inputs.iter().cloned().partition(is_month);
         let days = ColdFile::open_all(store, &days).await?;
         let months = ColdFile::open_all(store, &months).await?;
@@ -163,6 +167,9 @@ impl<'a> Merger<'a> {
         };
         for (day, places) in by_day {
             let form = month.filter(|(through, _)| DayStart::of(day.last) <= *through).map(|(_, form)| form);
+            let has_visitors = places.iter().any(|place| place.head.has_hashes());
+            let repeats_visitors =
+                form.is_some() && has_visitors && self.is_anonymous_already(site, day).await?;
             let batches = self.batches(places, form);
             let identity = match batches.len() {
                 1 => Identity::Numbers(self.context.attempt()),
@@ -176,8 +183,13 @@ impl<'a> Merger<'a> {
                         self.days[place.file].section(site).await?.map(|section| (section, place.position)),
                     );
                 }
-                let change =
-                    SliceChange { schema: Arc::clone(&schema), day, identity: identity.clone(), form };
+                let change = SliceChange {
+                    schema: Arc::clone(&schema),
+                    day,
+                    identity: identity.clone(),
+                    form,
+                    repeats_visitors,
+                };
                 let slice = std::iter::once_with(move || change.apply(slices)).filter_map(Result::transpose);
                 let output =
                     if month.is_some() && form.is_none() { &mut self.waiting } else { &mut self.merged };
@@ -185,6 +197,22 @@ impl<'a> Merger<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if a month has other events of a local day, whose visitors have lost their hashes.
+    async fn is_anonymous_already(&self, site: &str, day: LocalDay) -> Result<bool, JobError> {
+        for part in self.merge.month.iter().flat_map(|month| &month.nearby) {
+            if is_month(part)
+                && has_buckets(part, &(day.first..day.last.next()))
+                && SiteHash::new(site).may_be_in(part)
+            {
+                let heads = ColdFile::open(self.context.segments(), part).await?.heads(site).await?;
+                if heads.iter().any(|head| head.day == day && head.is_anonymous()) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// Divides the slices of a local day into those that become one.
@@ -237,6 +265,7 @@ struct SliceChange {
     identity: Identity,
     /// Not set while the day is not due.
     form: Option<OldEvents>,
+    repeats_visitors: bool,
 }
 
 impl SliceChange {
@@ -252,6 +281,7 @@ impl SliceChange {
             builder.finish()
         };
         let Some(mut slice) = merged else { return Ok(None) };
+        slice.head.repeats_visitors |= self.repeats_visitors;
         if matches!(self.form, Some(OldEvents::Anonymous | OldEvents::Totals)) {
             match &self.identity {
                 Identity::Numbers(seed) => slice.number_visitors(*seed),

@@ -3,7 +3,7 @@
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::events::personal_names::is_personal;
-use crate::data::schema::{MORE_NAMES, Schema, join_more_names};
+use crate::data::schema::{MORE_NAMES, Schema, is_automatic_dimension, join_more_names};
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -35,13 +35,15 @@ impl MoreObject {
         self.0.get(VALUES)?.get(name)?.as_u64()
     }
 
-    /// Returns the part of an entry that outlasts the raw events: the dimensions, except those with personal names. An anonymous day could not
+    /// Returns the part of an entry that outlasts the raw events: the sender's dimensions, except those with personal names. An anonymous day could not
     /// forget these.
     pub fn lasting(text: &str) -> String {
         let Self(mut more) = Self::parse(text).unwrap_or_default();
         let Some(Value::Object(mut dimensions)) = more.remove(DIMENSIONS) else { return String::new() };
         dimensions.retain(|name, value| {
-            !is_personal(name) && value.as_str().is_some_and(|value| value.len() <= MAX_DIMENSION_BYTES)
+            !is_personal(name)
+                && !is_automatic_dimension(name)
+                && value.as_str().is_some_and(|value| value.len() <= MAX_DIMENSION_BYTES)
         });
         dimensions.sort_keys();
         if dimensions.is_empty() { String::new() } else { json!({ DIMENSIONS: dimensions }).to_string() }

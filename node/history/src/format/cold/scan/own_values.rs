@@ -25,7 +25,11 @@ pub(super) struct OwnValues {
 
 impl SiteScan<'_, '_> {
     /// Returns for each key of a slice the number by which its rows differ: its position among the texts, or its combination.
-    pub(super) fn row_keys(&mut self, slice: &IndexedSlice, field: usize) -> Result<SharedList, SegmentError> {
+    pub(super) fn row_keys(
+        &mut self,
+        slice: &IndexedSlice,
+        field: usize,
+    ) -> Result<SharedList, SegmentError> {
         let keys = self.section.keys(slice, field)?;
         if field != more_field(self.plan.footer.schema()) {
             return Ok(keys);
@@ -43,8 +47,11 @@ impl SiteScan<'_, '_> {
         let mut combinations = BTreeMap::new();
         for text in self.section.texts(field)?.iter() {
             self.plan.check()?;
-            let more = MoreObject::parse(text).ok_or_else(|| self.section.invalid("own dimensions are malformed"))?;
-            let combination = Vec::from_iter(names.iter().map(|name| more.dimension(name).unwrap_or_default().into_owned()));
+            let more = MoreObject::parse(text)
+                .ok_or_else(|| self.section.invalid("own dimensions are malformed"))?;
+            let combination = Vec::from_iter(
+                names.iter().map(|name| more.dimension(name).unwrap_or_default().into_owned()),
+            );
             let next = combinations.len() as u32;
             let number = *combinations.entry(combination).or_insert_with_key(|combination| {
                 for (texts, text) in values.by_name.iter_mut().zip(combination) {

@@ -262,7 +262,13 @@ impl<'a> SiteRows<'a> {
 
     /// Adds the rows to frames. `texts` has those of each named field, and the position of the one that rows have if they are not grouped by it.
     /// `own_texts` has those of each dimension outside the schema.
-    pub(super) fn finish(mut self, site: &str, texts: &[(KnownTexts, u32)], own_texts: &[Vec<String>], builder: &mut FrameBuilder<'_>) {
+    pub(super) fn finish(
+        mut self,
+        site: &str,
+        texts: &[(KnownTexts, u32)],
+        own_texts: &[Vec<String>],
+        builder: &mut FrameBuilder<'_>,
+    ) {
         for (column, pending) in self.measures() {
             column.finish(pending);
         }

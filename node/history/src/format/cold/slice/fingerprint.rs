@@ -61,7 +61,8 @@ impl Fingerprint {
         let marks = Vec::from_iter(slice.keys[KIND].iter().map(|kind| is_mark(kind)));
         let more = (!slice.head.lacks_more).then_some(MORE);
         for (at, name) in schema.dimensions().iter().map(String::as_str).chain(more).enumerate() {
-            let cells = all.clone().map(|event| (text(DIMENSIONS + at, event), marks[events.key(KIND, event)]));
+            let cells =
+                all.clone().map(|event| (text(DIMENSIONS + at, event), marks[events.key(KIND, event)]));
             self.add_dimension(name, &identities, cells);
         }
         for (name, column) in schema.values().iter().zip(&events.values) {

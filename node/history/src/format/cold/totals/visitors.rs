@@ -7,7 +7,7 @@ use super::buckets::{add_up, is_worth_sketches};
 use crate::format::SegmentError;
 use crate::format::cold::footer::{Chunk, IndexedSlice};
 use crate::format::cold::section::SectionReader;
-use crate::format::cold::slice::{more_field, DIMENSIONS, Slice};
+use crate::format::cold::slice::{DIMENSIONS, Slice, more_field};
 use std::sync::Arc;
 use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::measure::unique::EXACT_MAX;

@@ -1,0 +1,99 @@
+//! States of imported access logs, so that each user and machine knows the lines that another one has sent.
+//!
+//! `logs/<hash of the site>/<name>.<progress>` has a state, which only importers read. `log-keys/<hash of the site>` has their key for visitors.
+//! Backups leave the keys out, because a key and a hash together let a reader's address be guessed.
+
+use crate::store::{CreateOutcome, Store, StoreError};
+use std::collections::BTreeMap;
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::xxh3_128;
+
+const FOLDER: &str = "logs";
+pub(crate) const KEYS: &str = "log-keys";
+/// Largest state: that of a log with a hundred million lines.
+pub const MAX_STATE_BYTES: usize = 2 << 20;
+/// Size from which a reply takes no further state.
+const REPLY_BYTES: usize = 1 << 20;
+
+fn site_path(folder: &str, site: &str) -> String {
+    format!("{folder}/{:032x}", xxh3_128(site.as_bytes()))
+}
+
+fn state_path(site: &str, name: &str, progress: u64) -> String {
+    format!("{}/{name}.{progress}", site_path(FOLDER, site))
+}
+
+/// Returns true for a name that is safe within a path.
+pub fn is_name(name: &str) -> bool {
+    (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
+}
+
+/// Returns the name and the progress of each stored state, ascending.
+async fn list(store: &Store, site: &str) -> Result<Vec<(String, u64)>, StoreError> {
+    let mut states = Vec::new();
+    for object in store.list(&site_path(FOLDER, site)).await? {
+        let file = object.path.rsplit('/').next().and_then(|file| file.split_once('.'));
+        states.extend(file.and_then(|(name, progress)| Some((name.to_owned(), progress.parse().ok()?))));
+    }
+    states.sort_unstable();
+    Ok(states)
+}
+
+/// Stores a state, and deletes the earlier ones of its log.
+///
+/// # Errors
+/// See [`StoreError`]. Retries are idempotent.
+pub async fn write(store: &Store, site: &str, log: v1::LogState) -> Result<(), StoreError> {
+    store.put(&state_path(site, &log.name, log.progress), log.state).await?;
+    for (name, progress) in list(store, site).await? {
+        if name == log.name && progress < log.progress {
+            store.delete(&state_path(site, &name, progress)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Compares the states of an importer with those of the store.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn compare(store: &Store, site: &str, known: &[v1::LogState]) -> Result<v1::LogsReply, StoreError> {
+    // The latest state of a log comes last, and stays.
+    let stored = BTreeMap::from_iter(list(store, site).await?);
+    let known = BTreeMap::from_iter(known.iter().map(|log| (&log.name, log.progress)));
+    let lacking = known.iter().filter(|&(&name, progress)| stored.get(name) < Some(progress));
+    let mut reply =
+        v1::LogsReply { wanted: lacking.map(|(&name, _)| name.clone()).collect(), ..Default::default() };
+    let mut bytes = 0;
+    for (name, &progress) in stored.iter().filter(|&(name, progress)| known.get(name) < Some(progress)) {
+        if bytes >= REPLY_BYTES {
+            break;
+        }
+        let state = store.get(&state_path(site, name, progress)).await?;
+        bytes += state.len();
+        reply.newer.push(v1::LogState { name: name.clone(), progress, state });
+    }
+    Ok(reply)
+}
+
+/// Returns the key of a site. The first proposal becomes that key.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn agree_on_key(store: &Store, site: &str, proposal: String) -> Result<String, StoreError> {
+    Ok(match store.create(&site_path(KEYS, site), proposal.clone().into()).await? {
+        CreateOutcome::Created => proposal,
+        CreateOutcome::Taken(key) => String::from_utf8_lossy(&key).into_owned(),
+    })
+}
+
+/// Deletes the states and the key of a site.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn delete_all(store: &Store, site: &str) -> Result<(), StoreError> {
+    for (name, progress) in list(store, site).await? {
+        store.delete(&state_path(site, &name, progress)).await?;
+    }
+    store.delete(&site_path(KEYS, site)).await
+}

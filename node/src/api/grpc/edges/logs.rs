@@ -1,0 +1,41 @@
+//! Checks the calls of importers for the [states of their logs](imported_logs).
+
+use tidemark_history::imported_logs::{self, MAX_STATE_BYTES};
+use tidemark_history::store::{Store, StoreError};
+use tidemark_model::data::web::canonical;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
+use tonic::Status;
+
+const MAX_KEY_BYTES: usize = 256;
+
+pub(super) async fn exchange(
+    store: &Store,
+    caller: &Caller,
+    request: v1::LogsRequest,
+) -> Result<v1::LogsReply, Status> {
+    let v1::LogsRequest { site, add, known, visitor_key } = request;
+    let site =
+        canonical::site(&site).map_err(|_| Status::invalid_argument("site is invalid: give a host name"))?;
+    caller.may(Scope::Ingest, &site)?;
+    let is_valid =
+        |log: &v1::LogState| imported_logs::is_name(&log.name) && log.state.len() <= MAX_STATE_BYTES;
+    if !add.iter().all(is_valid) || visitor_key.len() > MAX_KEY_BYTES {
+        return Err(Status::invalid_argument("the state or the key of a log is malformed, or too large"));
+    }
+    if let Some(log) = add {
+        imported_logs::write(store, &site, log).await.map_err(unavailable)?;
+        return Ok(v1::LogsReply::default());
+    }
+    let mut reply = imported_logs::compare(store, &site, &known).await.map_err(unavailable)?;
+    if !visitor_key.is_empty() {
+        reply.visitor_key =
+            imported_logs::agree_on_key(store, &site, visitor_key).await.map_err(unavailable)?;
+    }
+    Ok(reply)
+}
+
+fn unavailable(error: StoreError) -> Status {
+    Status::unavailable(error.to_string())
+}
