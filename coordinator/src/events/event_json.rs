@@ -353,6 +353,20 @@ mod tests {
     }
 
     #[test]
+    fn a_fraction_that_rounding_would_spoil_is_refused_with_its_scale() {
+        let event = |values: &str| format!(r#"{{"site":"s.de","url":"/","values":{values}}}"#);
+        let values =
+            [r#"{"cls":0.31}"#, r#"{"stars":"4.5"}"#, r#"{"input_ms":0.31,"metres":10.4,"cls":0.0}"#];
+        let body = body(&values.map(event).join("\n"));
+        assert_eq!(body.indexes, [2]);
+        assert!(
+            body.unreadable.iter().all(|(_, error)| error.contains("such as thousandths")),
+            "{:?}",
+            body.unreadable
+        );
+    }
+
+    #[test]
     fn an_error_names_the_field_its_value_and_the_valid_type() {
         let body = body(&format!(r#"[{GOOD},{{"site":"s.de","url":"/","dimensions":{{"section":["a"]}}}}]"#));
         assert_eq!(body.unreadable, [(1, r#"dimensions.section is ["a"]: give a text"#.to_owned())]);

@@ -19,10 +19,13 @@ use tidemark_history::format::cold::OldEvents;
 use tidemark_history::jobs::publish::HistoryAccess;
 use tidemark_history::jobs::{self, JobSettings};
 use tidemark_history::retention::Retention;
+use tidemark_history::settings;
 use tidemark_history::store::Operation;
 use tidemark_history::store::faults::Action;
 use tidemark_model::data::blocks::hot_keys::{salted_page, url_of};
 use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::owner::Content;
+use tidemark_proto::v1;
 use tidemark_tables::{DeltaError, DeltaReport, DeltaTable, Tables};
 
 const ALL: [DeltaTable; 5] = DeltaTable::ALL;
@@ -242,6 +245,92 @@ async fn the_table_all_events_outlives_raw_events() {
             check(&world, &["5m"]).await;
         }
     }
+}
+
+/// Returns records that hide a device of one site, move a page of another, and remove the third.
+fn owner_records() -> Vec<v1::OwnerRecord> {
+    let text = str::to_owned;
+    let hidden = v1::HiddenEvents {
+        site: text("site0.com"),
+        from_ms: day().time().as_unix_ms(),
+        to_ms: bucket(day(), 50).time().as_unix_ms(),
+        filters: vec![v1::Filter {
+            dimension: text("device"),
+            r#in: vec![text("device1")],
+            ..v1::Filter::default()
+        }],
+        amount: None,
+    };
+    let moved = v1::MovedAddress {
+        site: text("site1.com"),
+        from: text("/page/1"),
+        to: text("/page/2"),
+        is_host: false,
+    };
+    let contents = [
+        Content::Correction(v1::Correction { hidden: vec![hidden], ..v1::Correction::default() }),
+        Content::Correction(v1::Correction { moves: vec![moved], ..v1::Correction::default() }),
+        Content::Removal(v1::RemovedSite::default()),
+    ];
+    let record = |(number, content): (usize, Content)| v1::OwnerRecord {
+        id: number.to_string(),
+        sites: vec![format!("site{number}.com")],
+        content: Some(content),
+        ..v1::OwnerRecord::default()
+    };
+    contents.into_iter().enumerate().map(record).collect()
+}
+
+fn corrected(event: &TestEvent) -> Option<TestEvent> {
+    let is_hidden = event.site == "site0.com"
+        && event.time_ms < bucket(day(), 50).time().as_unix_ms()
+        && event.dimensions.get("device").is_some_and(|device| device == "device1");
+    let has_moved = event.site == "site1.com" && event.url == "/page/1";
+    let url = if has_moved { "/page/2".to_owned() } else { event.url.clone() };
+    (!is_hidden && event.site != "site2.com").then(|| TestEvent { url, ..event.clone() })
+}
+
+/// Compares the bytes of each page in `rows` and `all_events` with those of some events.
+async fn check_pages(world: &World, events: &[TestEvent]) {
+    update(world, 1, &ALL).await.unwrap();
+    let mut expected: BTreeMap<String, i64> = BTreeMap::new();
+    for event in events {
+        let bytes = event.values.get("bytes").map_or(0, |&bytes| bytes as i64);
+        *expected.entry(format!("{:?} {:?}", event.site, event.url)).or_default() += bytes;
+    }
+    for table in [DeltaTable::Rows, DeltaTable::AllEvents] {
+        let mut found: BTreeMap<String, i64> = BTreeMap::new();
+        for row in rows_of(world, table).await {
+            *found.entry(format!("{} {}", row["site"], row["url"])).or_default() += sum(std::slice::from_ref(&row), "bytes");
+        }
+        assert_eq!(found, expected, "{table:?}");
+    }
+}
+
+#[tokio::test]
+async fn tables_follow_the_corrections_of_owners_and_their_undoing_in_every_form() {
+    let mut world = World::new(4).await;
+    world.commit(&events(1, 900, day(), &[0, 7, 100])).await;
+    let shown = Vec::from_iter(world.events.iter().filter_map(corrected));
+    let check = async || {
+        for (records, events) in [(owner_records(), &shown), (Vec::new(), &world.events)] {
+            settings::change(&world.store, 1, |version| version.records.clone_from(&records)).await.unwrap();
+            check_pages(&world, events).await;
+            let reports = update(&world, 1, &ALL).await.unwrap();
+            assert!(reports.values().all(|report| report.added + report.removed == 0), "{reports:?}");
+        }
+    };
+    check().await;
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    check().await;
+    world.clock.set(day().end().plus(world::days(60)));
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
+    check().await;
+
+    // The schema has no column for colours.
+    let coloured = world.events.iter().filter(|event| event.dimensions.contains_key("colour")).count();
+    let rows = rows_of(&world, DeltaTable::AllEvents).await;
+    assert_eq!(rows.iter().filter(|row| row["more"].to_string().contains("colour")).count(), coloured);
 }
 
 /// Returns a world with seventeen days in cold tables: one more than a version adds.

@@ -21,6 +21,8 @@ use tidemark_tests::traffic::history_support::{DAY, MINUTE};
 
 pub(super) const SHOP: &str = "shop.example";
 const CORRECTIONS: &str = "/v1/settings/corrections";
+const MAILS: &str = "/v1/settings/mails";
+const OWN: &str = "/v1/settings/me";
 const FIREFOX: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:130.0) Gecko/20100101 Firefox/130.0";
 
 /// Browser of a person, at one server.
@@ -438,9 +440,8 @@ async fn an_edge_learns_of_a_site_and_remembers_it_while_the_nodes_are_away() {
 async fn the_owner_sees_whom_the_last_mail_has_not_reached() {
     let OneServer { owner, data, .. } = &OneServer::start().await;
     let mail = |to: &str| json!({"site": SHOP, "interval": "weekly", "to": ["ann@example.com", to]});
-    assert_eq!(owner.send(Method::POST, "/v1/settings/mails", mail("x@-example.com")).await.status(), 400);
-    let id =
-        owner.post("/v1/settings/mails", mail("bo@example.com")).await["id"].as_str().unwrap().to_owned();
+    assert_eq!(owner.send(Method::POST, MAILS, mail("x@-example.com")).await.status(), 400);
+    let id = owner.post(MAILS, mail("bo@example.com")).await["id"].as_str().unwrap().to_owned();
     let delivery = |receiver: &str, error: &str| v1::Delivery {
         receiver: receiver.to_owned(),
         error: error.to_owned(),
@@ -457,4 +458,88 @@ async fn the_owner_sees_whom_the_last_mail_has_not_reached() {
     let failure =
         json!({"to": "bo@example.com", "time": "1970-01-01T00:00:00Z", "error": "550", "isRetried": false});
     assert_eq!(records.as_array().unwrap().last().unwrap()["failures"], json!([failure]));
+}
+
+#[tokio::test]
+async fn a_person_signs_in_a_second_browser_without_an_owner() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    let laptop = owner.join(&owner.invite("Vi", "viewer", SHOP).await).await.unwrap();
+    assert_eq!(laptop.send(Method::POST, OWN, json!({"email": "vi@"})).await.status(), 400);
+    let link = laptop.post(OWN, json!({"email": " vi@example.com", "link": true})).await;
+    let phone = laptop.join(&link).await.unwrap();
+    assert!(laptop.join(&link).await.is_none(), "a link works once");
+    for browser in [&laptop, &phone] {
+        let listing = browser.get("/v1/settings").await;
+        assert_eq!((&listing["email"], &listing["ownerOf"]), (&json!("vi@example.com"), &json!([])));
+    }
+    assert_eq!(phone.get("/link-by-mail").await, json!({"isOffered": false}));
+}
+
+#[tokio::test]
+async fn the_tokens_and_mails_of_a_removed_person_stop_unless_an_owner_takes_them_over() {
+    const OTHER: &str = "other.example";
+    let OneServer { owner, .. } = &OneServer::start().await;
+    owner.post("/v1/settings/sites", json!({"site": OTHER, "timezone": "UTC"})).await;
+    let invitation = owner.invite("Lo", "owner", SHOP).await;
+    let leaver = owner.join(&invitation).await.unwrap();
+    leaver.post(OWN, json!({"email": "lo@example.com"})).await;
+    let token =
+        async |name: &str| leaver.post("/v1/settings/tokens", json!({"site": SHOP, "name": name})).await;
+    let tokens = [token("Till").await, token("Script").await];
+    let mail = |site: &str, to: &[&str]| json!({"site": site, "interval": "weekly", "to": to});
+    leaver.post(MAILS, mail(SHOP, &["private@example.com"])).await;
+    for site in [SHOP, OTHER] {
+        owner.post(MAILS, mail(site, &["ann@example.com", "LO@example.com"])).await;
+    }
+    let listed = async |site: &str, kind: &str| {
+        let records = owner.get(&format!("/v1/settings?site={site}")).await["records"].take();
+        Vec::from_iter(records.as_array().unwrap().iter().filter(|record| record["kind"] == kind).cloned())
+    };
+    let person = listed(SHOP, "person").await.pop().unwrap();
+    assert_eq!((person["made"].as_array().unwrap().len(), &person["receives"]), (3, &json!(1)));
+
+    let taking_over = format!("/v1/settings/resumptions?id={}", tokens[0]["id"].as_str().unwrap());
+    assert_eq!(owner.send(Method::POST, &taking_over, "").await.status(), 204);
+    assert_eq!(owner.delete(&invitation).await, 204);
+    for (token, status) in tokens.iter().zip([200, 401]) {
+        let request = owner.client.post(format!("{}/v1/events", owner.server));
+        let request = request.bearer_auth(token["secret"].as_str().unwrap());
+        assert_eq!(request.json(&json!([{"site": SHOP, "url": "/"}])).send().await.unwrap().status(), status);
+    }
+    for (site, expected) in [
+        (SHOP, json!([[["private@example.com"], true], [["ann@example.com"], false]])),
+        (OTHER, json!([[["ann@example.com", "LO@example.com"], false]])),
+    ] {
+        let mails =
+            listed(site, "mail").await.into_iter().map(|mail| json!([mail["to"], mail["isSuspended"]]));
+        assert_eq!(Value::from_iter(mails), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_correction_that_goes_on_hides_events_after_its_range() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    let correction = |filters: Value| json!({"site": SHOP, "reason": "Flood", "events": {"from": "-3d", "to": "-2d", "filters": filters, "ongoing": true}});
+    assert_eq!(owner.send(Method::POST, CORRECTIONS, correction(json!([]))).await.status(), 400);
+    owner.post(CORRECTIONS, correction(json!([{"dimension": "url", "in": ["/flood"]}]))).await;
+    shop.post("purchase", "1", "/flood", 100).await;
+    shop.post("purchase", "2", "/real", 200).await;
+    assert_eq!(owner.total("revenue_cents").await, 200);
+}
+
+#[tokio::test]
+async fn a_star_moves_a_folder_only_at_the_end_of_both_addresses() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    shop.post("purchase", "1", "/blog/a", 100).await;
+    shop.post("purchase", "2", "/blog/", 100).await;
+    for (from, to, status) in [("/blog/*", "/news", 400), ("/*/a", "/*/b", 400), ("/blog/*", "/news/*", 200)]
+    {
+        let moved = json!({"site": SHOP, "reason": "Relaunch", "page": {"from": from, "to": to}});
+        assert_eq!(owner.send(Method::POST, CORRECTIONS, moved).await.status(), status, "{from}");
+    }
+    let pages =
+        owner.get(&format!("/v1/query?site={SHOP}&from=-1d&groupBy=url&measures=count(purchase)")).await;
+    assert_eq!(pages["rows"], json!([["/news", 1], ["/news/a", 1]]));
 }

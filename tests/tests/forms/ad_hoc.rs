@@ -30,7 +30,7 @@ async fn post_sales(http: &Http, time: EventTime) {
         ("purchase", "/3", "v3", "trial \"ü\"", 0),
         ("refund", "/1", "v1", "pro", 900),
     ] {
-        events.push(json!({"kind": kind, "url": url, "visitor": visitor, "dimensions": {"plan": plan}, "values": {"price_cents": cents}}));
+        events.push(json!({"kind": kind, "url": url, "visitor": visitor, "dimensions": {"plan": plan, "till": url, "user_id": visitor}, "values": {"price_cents": cents}}));
     }
     events.extend(["v7", "v17"].map(|visitor| json!({"kind": "signup", "url": "/7", "visitor": visitor})));
     events.push(json!({"kind": "view_continued", "url": "/7"}));
@@ -58,8 +58,9 @@ impl Questions {
         Self { questions, rows }
     }
 
-    /// Questions that need only the columns of the default schema.
+    /// Questions about the columns of the default schema, and about the site's own dimensions.
     fn lasting(day: EventTime) -> Self {
+        let pro = json!([{"dimension": "more.plan", "in": ["pro"]}]);
         let purchases = json!([{"dimension": "kind", "in": ["purchase"]}]);
         Self::new(
             day,
@@ -92,13 +93,24 @@ impl Questions {
                     json!({"measures": ["count(view_continued)"], "groupBy": ["kind"], "limit": 1}),
                     json!([["view_continued", 1]]),
                 ),
+                (
+                    json!({"measures": ["count()"], "groupBy": ["more.plan"]}),
+                    json!([["", 102], ["pro", 3], ["trial \"ü\"", 1]]),
+                ),
+                (
+                    json!({"measures": ["count()"], "groupBy": ["kind"], "filters": pro}),
+                    json!([["purchase", 2], ["refund", 1]]),
+                ),
+                (
+                    json!({"measures": ["count()", "visitors"], "groupBy": ["more.till"], "filters": pro}),
+                    json!([["/1", 2, 1], ["/2", 1, 1]]),
+                ),
             ],
         )
     }
 
     /// Questions that need raw events.
     fn raw(day: EventTime) -> Self {
-        let pro = json!([{"dimension": "more.plan", "in": ["pro"]}]);
         Self::new(
             day,
             [
@@ -115,16 +127,12 @@ impl Questions {
                     json!([["/0", 10, 0], ["/1", 10, 900]]),
                 ),
                 (
-                    json!({"measures": ["count()"], "groupBy": ["more.plan"]}),
-                    json!([["", 102], ["pro", 3], ["trial \"ü\"", 1]]),
-                ),
-                (
                     json!({"measures": ["count()"], "groupBy": ["more.(names)"]}),
-                    json!([["", 102], ["plan", 4]]),
+                    json!([["", 102], ["plan", 4], ["till", 4], ["user_id", 4]]),
                 ),
                 (
-                    json!({"measures": ["count()"], "groupBy": ["kind"], "filters": pro}),
-                    json!([["purchase", 2], ["refund", 1]]),
+                    json!({"measures": ["count()"], "groupBy": ["more.user_id"]}),
+                    json!([["", 102], ["v1", 3], ["v3", 1]]),
                 ),
             ],
         )

@@ -98,6 +98,31 @@ async fn spam_and_a_test_order_stay_hidden_and_a_moved_page_is_one_row() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_pages_of_a_moved_folder_count_under_their_new_addresses() {
+    let mut cluster = Cluster::start(2, SHARDS, clock(), relax_timeouts).await;
+    let time = days_before(clock().now(), 50).to_string();
+    let views =
+        [("/blog/a", "ann"), ("/blog/a", "bo"), ("/news/a", "ann"), ("/blog/b", "ann"), ("/blogs", "cy")];
+    let events = views.map(|(url, visitor)| json!({"url": url, "visitor": visitor, "time": time}));
+    cluster.http.post("/v1/events", json!({"site": SHOP, "events": events}).to_string()).await;
+    cluster.set_records(SHOP, vec![moved(SHOP, "/blog/*", "/news/*")]).await;
+    let check = async |cluster: &Cluster, _| {
+        for (question, rows) in [
+            ("groupBy=url", json!([["/news/a", 3, 2], ["/blogs", 1, 1], ["/news/b", 1, 1]])),
+            ("groupBy=url&limit=1", json!([["/news/a", 3, 2]])),
+            ("filter=url=/news/b", json!([[1, 1]])),
+            ("filter=url=/blog/a", json!([[3, 2]])),
+            ("filter=url^=/news/", json!([[4, 2]])),
+            ("filter=url!=/news/a", json!([[2, 2]])),
+        ] {
+            let answer = ask(cluster, &format!("site={SHOP}&measures=views,visitors&{question}")).await;
+            assert_eq!(answer["rows"], rows, "{question}");
+        }
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_live_answer_follows_a_correction_a_removal_and_their_undoing() {
     let cluster = Cluster::start(2, SHARDS, clock(), relax_timeouts).await;
     let today = days_before(clock().now(), 0);

@@ -133,6 +133,29 @@ async fn a_funnel_equals_a_plain_loop_and_says_when_its_times_are_coarse() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_event_that_fits_two_steps_takes_one() {
+    let mut cluster = Cluster::start(2, 8, clock(), relax_timeouts).await;
+    let views = [
+        ("direct", "/signup/done", 0),
+        ("whole", "/signup", 0),
+        ("whole", "/signup/done", 1),
+        ("twice", "/signup/done", 0),
+        ("twice", "/signup/done", 1),
+        ("left", "/signup", 0),
+    ];
+    let events = views.map(
+        |(visitor, url, ms)| json!({"url": url, "visitor": visitor, "time": midnight(45).as_unix_ms() + ms}),
+    );
+    cluster.http.post("/v1/events", json!({"site": SHOP, "events": events}).to_string()).await;
+    let goal = json!({"name": "Orders", "url": "/signup/done", "steps": [{"url": "/signup*"}]});
+    assert_eq!(cluster.http.post("/v1/goals?site=shop.example", goal.to_string()).await.0, 200);
+    let check = async |cluster: &Cluster, _| {
+        assert_eq!(visitors(&ask(cluster, "from=-47d&to=-43d").await), json!([4, 2]));
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn visitors_beyond_the_memory_of_a_query_are_divided() {
     let cluster = Cluster::start(1, 2, clock(), |node, coordinator| {
         relax_timeouts(node, coordinator);

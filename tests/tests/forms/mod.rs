@@ -10,7 +10,7 @@ mod old_days;
 mod page_facts;
 mod parts;
 mod random_screens;
-mod runner;
+pub(crate) mod runner;
 mod shared_pass;
 mod stories;
 pub(crate) mod support;

@@ -2,9 +2,11 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 use super::runner::{Case, Form, compact};
-use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts};
+use super::support::{ask_all, assert_same_answers, clock, days_before, relax_timeouts, restart};
+use crate::access::tenants::until;
 use serde_json::{Value, json};
 use std::time::Duration;
+use tidemark_history::format::cold::OldEvents;
 use tidemark_history::store::retry::SplitMix64;
 use tidemark_model::data::calendar::SiteCalendars;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -143,4 +145,32 @@ async fn three_nodes_answer_the_same_from_memory_days_and_months() {
     };
     let case = Case { forms: &[Form::NewDays, Form::Months], days: DAYS as usize, months: 2 };
     case.run(&mut cluster, check).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_visitor_who_comes_late_to_an_anonymous_day_counts_twice_only_with_a_gap() {
+    let day = days_before(clock().now(), 40);
+    let mut cluster = Cluster::start(1, 2, clock(), |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        node.old_events = [(DAILY.to_owned(), OldEvents::Anonymous)].into();
+    })
+    .await;
+    let view = json!([{"site": DAILY, "url": "/", "visitor": "ann", "time": day.to_string()}]).to_string();
+    let ask = async |cluster: &Cluster, measure: &str| {
+        cluster.http.query(json!({"site": DAILY, "from": day.to_string(), "measures": [measure]})).await
+    };
+    cluster.http.post("/v1/events", view.clone()).await;
+    Case { forms: &[Form::NewDays, Form::Months], ..Case::ONE_DAY }.run(&mut cluster, async |_, _| {}).await;
+    assert_eq!(ask(&cluster, "visitors").await["facts"]["complete"], true);
+
+    cluster.http.post("/v1/events", view).await;
+    cluster.until_committed().await;
+    restart(&mut cluster, 1, |node| (node.compact_after, node.retention.raw) = (Duration::ZERO, Some(DAY)))
+        .await;
+    until("the answer names its doubt", async || {
+        ask(&cluster, "visitors").await["facts"]["missing"].to_string().contains("visitors may be too high")
+    })
+    .await;
+    let views = ask(&cluster, "views").await;
+    assert_eq!((&views["rows"], &views["facts"]["complete"]), (&json!([[2]]), &json!(true)));
 }

@@ -9,7 +9,7 @@ use tidemark_tests::traffic::history_support::DAY;
 
 /// Form of stored events. A case names some of them, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(crate) enum Form {
     /// Events in the memory of shards, as they have arrived.
     Shards,
     /// Committed tables that are still in memory.
@@ -27,22 +27,22 @@ pub(super) enum Form {
 }
 
 /// Forms to check, and the numbers of days and months that the events become.
-pub(super) struct Case {
-    pub(super) forms: &'static [Form],
-    pub(super) days: usize,
-    pub(super) months: usize,
+pub(crate) struct Case {
+    pub(crate) forms: &'static [Form],
+    pub(crate) days: usize,
+    pub(crate) months: usize,
 }
 
 impl Case {
     /// One day, from its arrival until it is part of a month.
-    pub(super) const ONE_DAY: Self = Self {
+    pub(crate) const ONE_DAY: Self = Self {
         forms: &[Form::Shards, Form::ClosedTables, Form::Recovered, Form::NewDays, Form::Days, Form::Months],
         days: 1,
         months: 1,
     };
 
     /// Calls `check` in each form. The cluster has the events already, and the settings of `relax_timeouts`.
-    pub(super) async fn run(&self, cluster: &mut Cluster, check: impl AsyncFn(&Cluster, Form)) {
+    pub(crate) async fn run(&self, cluster: &mut Cluster, check: impl AsyncFn(&Cluster, Form)) {
         for &form in self.forms {
             // The output of a failed test ends with its form.
             println!("form: {form:?}");

@@ -148,7 +148,16 @@ async fn check_goals(http: &Http, range: &str) {
     check(
         http,
         range,
-        &[("filter=goal=Paid&groupBy=currency&measures=revenue,revenue/conversions", revenue)],
+        &[
+            ("filter=goal=Paid&groupBy=currency&measures=revenue,revenue/conversions", revenue),
+            // Euros and dollars have no sum.
+            ("measures=count(subscribe),revenue_cents", json!([[7, null]])),
+            ("filter=currency=EUR&measures=revenue_cents", json!([[5_400]])),
+            (
+                "filter=visit_story!=&groupBy=visit_story&measures=count(subscribe),revenue_cents",
+                json!([["/joint", 3, null], ["/solo", 2, 1_800]]),
+            ),
+        ],
     )
     .await;
 }
@@ -315,6 +324,26 @@ async fn the_readers_of_an_app_count_for_the_authors_of_more_stories_than_a_filt
     let one_more = json!(story(MAX_FILTER_VALUES, "another"));
     assert_eq!(cluster.http.post("/v1/events", one_more.to_string()).await.1["accepted"], 2);
     check(&cluster.http, "from=-1d", &[(rate, json!([["Ann Lee", 1, 3]]))]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_story_that_only_an_app_reads_on_a_day_is_a_story_of_that_day() {
+    let first = days_before(clock().now(), 40);
+    let [second, end] = [1, 2].map(|days| first.plus(days * DAY));
+    let facts = json!({"published_at": first.to_string()});
+    let mut events = Vec::from_iter(["a", "b"].map(|reader| view("/s", reader, first, &facts)));
+    events.extend(["/s", "/about"].map(|url| view(url, "app", second, &json!({}))));
+    let mut cluster = start(&events).await;
+    let check = async |cluster: &Cluster, _: Form| {
+        for from in [first, second] {
+            let question = format!("from={from}&to={end}&granularity=1d&measures=views,url.stories");
+            let rows = ask(&cluster.http, &question).await["rows"].take();
+            assert_eq!(rows.as_array().unwrap().last(), Some(&json!([second.to_string(), 2, 1])), "{from}");
+        }
+    };
+    Case { forms: &[Form::Shards, Form::NewDays, Form::Days], days: 2, months: 0 }
+        .run(&mut cluster, check)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_client::Dialer;
-use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import};
+use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import, share_states};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -92,6 +92,15 @@ impl World {
         for (bytes, file) in state {
             fs::write(file, bytes).unwrap();
         }
+    }
+
+    /// Imports a copy of the log as the command does on a machine that has never seen it. Returns the key for visitors.
+    async fn import_on(&self, machine: &str, text: &str) -> String {
+        let options = ImportOptions { known: self.folder.path().join(machine).join(SITE), ..self.options() };
+        let key = share_states(&options, machine).await.unwrap();
+        fs::write(&self.log, text).unwrap();
+        import(&options, &self.log, &*self.clock, |_| {}).await.unwrap();
+        key
     }
 
     async fn count(&self, measure: &str) -> Value {
@@ -182,4 +191,37 @@ async fn a_visit_continues_after_any_number_of_known_lines() {
     world.import(&known).await;
     world.import(&(known + &line("", "/second", world.time.plus(HOUR / 6)))).await;
     assert_eq!((world.count("views").await, world.count("visits").await), (json!(2), json!(1)));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn other_machines_continue_a_log_with_the_same_key_for_visitors() {
+    let world = World::start().await;
+    for (machine, lines, views) in
+        [("ann", 100, 100), ("job", 100, 100), ("new", 130, 130), ("ann", 140, 140)]
+    {
+        assert_eq!(world.import_on(machine, &world.pages(lines)).await, "ann");
+        assert_eq!(world.count("views").await, views, "{machine}");
+    }
+    let logs =
+        world.cluster.http.rows(json!({"site": SITE, "from": "-10d", "groupBy": ["access_log"]})).await;
+    assert!(logs.len() == 1 && logs[0][0].as_str().unwrap().starts_with("access.log ("), "{logs:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_machine_completes_an_import_that_was_killed() {
+    let world = World::start().await;
+    fs::write(&world.log, world.pages(100)).unwrap();
+    let first = world.options();
+    let is_sending = Notify::new();
+    tokio::select! {
+        biased;
+        () = is_sending.notified() => {}
+        _ = import(&first, &world.log, &*world.clock, |_| is_sending.notify_one()) => panic!("not interrupted"),
+    }
+    world.import_on("job", &world.pages(105)).await;
+    assert_eq!(world.count("views").await, 105);
+
+    // The first machine sends its chunk after all.
+    world.import(&world.pages(100)).await;
+    assert_eq!(world.count("views").await, 105);
 }

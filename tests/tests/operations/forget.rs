@@ -1,18 +1,24 @@
 //! Properties reach the archive, and `tidemark forget` deletes the events of one visitor from it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
-use crate::forms::support::{clock, relax_timeouts};
+use crate::forms::runner::{Case, Form};
+use crate::forms::support::{clock, days_before, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::export::stored_flushes;
+use tidemark_history::format::cold::OldEvents;
 use tidemark_history::format::table::read_visible_blocks;
+use tidemark_history::jobs::forget::ForgetRequest;
+use tidemark_history::jobs::{self, JobContext};
 use tidemark_history::store::{Store, StoreLocation};
 use tidemark_model::data::blocks::block::DecodedBlock;
 use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::events::event::visitor_hash;
 use tidemark_model::data::time::Clock as _;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::clusters::processes::run;
+use tidemark_tests::traffic::history_support::{catalog, job_settings, verify};
 
 const SHARDS: u32 = 8;
 
@@ -68,4 +74,31 @@ async fn a_visitor_is_forgotten_beside_a_running_node() {
     let verified = run(&[&["verify", "--json"], &range[..], &of_store].concat()).await;
     let report: Value = serde_json::from_slice(&verified.stdout).unwrap();
     assert_eq!((&report["equal"], &report["checksummedDays"]), (&json!(true), &json!(0)), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_own_dimensions_of_a_forgotten_visitor_are_gone_in_every_form() {
+    const FORMS: [&[Form]; 3] = [&[Form::ClosedTables], &[Form::NewDays], &[Form::NewDays, Form::Months]];
+    for forms in FORMS {
+        let mut cluster = Cluster::start(1, SHARDS, clock(), |node, coordinator| {
+            relax_timeouts(node, coordinator);
+            node.old_events = [("*".to_owned(), OldEvents::Returning)].into();
+        })
+        .await;
+        let time = days_before(clock().now(), 40).to_string();
+        let view = |visitor: &str| json!({"url": "/", "time": time, "visitor": visitor, "dimensions": {"card": visitor}});
+        let events = json!({"site": "shop.example", "events": [view("ann"), view("bob")]});
+        cluster.http.post("/v1/events", events.to_string()).await;
+        Case { forms, ..Case::ONE_DAY }.run(&mut cluster, async |_, _| {}).await;
+
+        let store = cluster.history();
+        let context = JobContext::new(store.clone(), catalog(&store).await, job_settings(SHARDS), clock());
+        let request =
+            ForgetRequest { site: "shop.example".to_owned(), visitor: visitor_hash(b"ann"), dry_run: false };
+        assert_eq!(jobs::forget(&context, &request).await.unwrap().events, 1, "{forms:?}");
+        restart(&mut cluster, 1, |_| {}).await;
+        let by_card = json!({"site": "shop.example", "from": time, "groupBy": ["more.card"]});
+        assert_eq!(json!(cluster.http.rows(by_card).await), json!([["", 1], ["bob", 1]]), "{forms:?}");
+        assert!(verify(&store, SHARDS).await.is_equal());
+    }
 }

@@ -167,7 +167,7 @@ pub fn delete(
     }
     let record = version.records.remove(position);
     if let Some(Content::Person(person)) = &record.content {
-        end_access(version, &record.id, &person.email);
+        end_access(version, &record, &person.email);
     }
     end_orphaned_invitations(version);
     Ok(Some(record))
@@ -180,16 +180,22 @@ pub fn is_made_by(record: &v1::OwnerRecord, person: &str) -> bool {
         && !record.is_suspended
 }
 
-/// Returns true if a mail goes to this address.
-pub fn is_mail_to(record: &v1::OwnerRecord, email: &str) -> bool {
-    matches!(&record.content, Some(Content::Mail(mail)) if mail.to.iter().any(|to| to.eq_ignore_ascii_case(email)))
+/// Returns true if a mail of one of a person's sites goes to that person's address. People type their own addresses, so other sites do not trust it.
+pub fn is_mail_to(record: &v1::OwnerRecord, person: &v1::OwnerRecord) -> bool {
+    let (Some(Content::Mail(mail)), Some(Content::Person(v1::Person { email, .. }))) =
+        (&record.content, &person.content)
+    else {
+        return false;
+    };
+    includes(&person.sites, only_site(record)) && mail.to.iter().any(|to| to.eq_ignore_ascii_case(email))
 }
 
-/// Suspends the tokens and mails that a removed person has made, and takes the person's address out of all mails.
-fn end_access(version: &mut v1::OwnerSettings, person: &str, email: &str) {
+/// Suspends the tokens and mails that a removed person has made, and stops the mails to the person's address.
+fn end_access(version: &mut v1::OwnerSettings, person: &v1::OwnerRecord, email: &str) {
     version.records.retain_mut(|record| {
-        record.is_suspended |= is_made_by(record, person);
-        let Some(Content::Mail(mail)) = &mut record.content else { return true };
+        record.is_suspended |= is_made_by(record, &person.id);
+        let is_received = is_mail_to(record, person);
+        let Some(Content::Mail(mail)) = record.content.as_mut().filter(|_| is_received) else { return true };
         mail.to.retain(|to| !to.eq_ignore_ascii_case(email));
         !mail.to.is_empty()
     });

@@ -174,7 +174,7 @@ async fn list(
                 .collect();
             json["canChange"] = record.sites.iter().all(|site| includes(&owned, site)).into();
             json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
-            if let Some(Content::Person(person)) = &record.content {
+            if let Some(Content::Person(_)) = record.content {
                 let of_owned = followed.settings.in_effect().map(|(other, _)| other);
                 let of_owned = of_owned.filter(|other| includes(&owned, only_site(other)));
                 json["made"] = of_owned
@@ -182,8 +182,7 @@ async fn list(
                     .filter(|other| change::is_made_by(other, &record.id))
                     .map(|other| records::to_json(other, now))
                     .collect();
-                json["receives"] =
-                    of_owned.filter(|other| change::is_mail_to(other, &person.email)).count().into();
+                json["receives"] = of_owned.filter(|other| change::is_mail_to(other, record)).count().into();
             }
             if let Some(Content::Mail(_)) = record.content {
                 mails.push((records.len(), owner::alert_name(record)));

@@ -442,3 +442,15 @@ fn a_clock_is_apart_beyond_four_seconds_in_either_direction() {
     };
     assert_eq!([-4_001, -4_000, 4_000, 4_001].map(is_apart), [true, false, false, true]);
 }
+
+#[test]
+fn the_certificate_of_a_node_is_a_finding_in_its_last_fourteen_days() {
+    let is_ending = |days: Option<i64>| {
+        let certificate_ends_ms = days.map(|days| (i64::from(NOW_S) + days * 86_400) * 1000);
+        let health = v1::NodeHealth { certificate_ends_ms, ..v1::NodeHealth::default() };
+        let report = flow(vec![node("n1", |status, _| status.health = Some(health))]);
+        let recent = RecentChanges::default();
+        health::judge(&report, &recent, &recent).iter().any(|finding| finding.condition == "certificate-ends")
+    };
+    assert_eq!([None, Some(14), Some(13)].map(is_ending), [false, false, true]);
+}

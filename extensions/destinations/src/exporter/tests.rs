@@ -26,6 +26,7 @@ use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::owner::Content;
 use tidemark_proto::v1;
 
 /// Archive in memory.
@@ -346,6 +347,28 @@ async fn an_event_that_is_too_large_alone_is_refused_and_holds_up_no_other() {
     let (mut exporter, counts) = begin(&archive, &webhook(&server, folder.path(), ""));
     assert!(archive.run(&mut exporter).await.is_empty());
     assert_eq!(counts.get(), (4, 1, 0));
+}
+
+#[tokio::test]
+async fn the_events_of_a_removed_site_go_nowhere_although_their_batch_has_been_tried() {
+    let mut archive = Archive::new().await;
+    let folder = tempfile::tempdir().unwrap();
+    archive.commit(10).await;
+    let server = Server::start(&[(503, None)], judge_webhook(usize::MAX)).await;
+    let (mut exporter, counts) = begin(&archive, &webhook(&server, folder.path(), ""));
+    exporter.update(&archive.catalog.current(), &Arc::default(), &|_| true);
+    while exporter.step().await == Step::Continue {}
+
+    let removal = v1::OwnerRecord {
+        sites: vec!["example.com".to_owned()],
+        content: Some(Content::Removal(v1::RemovedSite::default())),
+        ..v1::OwnerRecord::default()
+    };
+    let settings =
+        Settings::new(v1::OwnerSettings { number: 1, attempt: 1, records: vec![removal] }).unwrap();
+    exporter.update(&archive.catalog.current(), &Arc::new(settings), &|_| true);
+    while exporter.step().await != Step::Idle {}
+    assert_eq!((server.requests.lock().len(), counts.get()), (1, (0, 0, 0)));
 }
 
 #[tokio::test]
