@@ -29,13 +29,14 @@ def from_conda(program: Path, *packages: str) -> None:
         subprocess.run([*create, *packages], check=True, timeout=600)
 
 
-def from_debian(root: Path, package: str) -> None:
-    """Unpacks a package into a folder, unless that exists. Installing it could start a service."""
+def from_debian(root: Path, *packages: str) -> None:
+    """Unpacks packages into a folder, unless that exists. Installing them could start a service."""
     if not root.exists():
         root.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory() as downloads:
-            subprocess.run(["apt-get", "download", "-qq", package], cwd=downloads, check=True, timeout=600)
-            subprocess.run(["dpkg-deb", "-x", *Path(downloads).glob("*.deb"), root], check=True)
+            subprocess.run(["apt-get", "download", "-qq", *packages], cwd=downloads, check=True, timeout=600)
+            for archive in Path(downloads).glob("*.deb"):
+                subprocess.run(["dpkg-deb", "-x", archive, root], check=True)
 
 
 def from_pypi(environment: Path, packages: str) -> None:
