@@ -20,6 +20,8 @@ pub struct Sites {
     added: BTreeSet<String>,
     /// True while a site is removed. Its servers may still send events.
     has_removed: bool,
+    /// Removed sites. Their pages do not pass to the domain above them.
+    removed: BTreeSet<String>,
 }
 
 /// Origins whose pages may send events of a site.
@@ -78,16 +80,18 @@ impl Sites {
                 }
             }
         }
-        Ok(Self { origins: sites, sandboxed, added: BTreeSet::new(), has_removed: false })
+        Ok(Self { origins: sites, sandboxed, ..Self::default() })
     }
 
-    /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed site. A site that is here already keeps its origins.
+    /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed one, and `!NAME` names it.
+    /// A site that is here already keeps its origins.
     pub(crate) fn with_added(&self, lines: &str) -> Self {
         // A line that a later release has written must not cost the other sites their events.
         let valid = lines.lines().filter(|&line| Self::parse([line]).is_ok());
         let added = Self::parse(valid).unwrap_or_default();
         let mut all = self.clone();
         all.has_removed = lines.lines().any(str::is_empty);
+        all.removed = lines.lines().filter_map(|line| line.strip_prefix('!')).map(str::to_owned).collect();
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.added.extend(added.origins.keys().filter(|site| self.known(site).is_none()).cloned());
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
@@ -118,7 +122,11 @@ impl Sites {
     /// Returns the site of a page that names none: that of its host, or else of the nearest domain above it.
     pub(crate) fn for_host(&self, host: &str) -> Option<&str> {
         let above = self.names().filter(|site| self.has_own_pages(site) && is_subdomain(host, site));
-        self.known(host).or_else(|| above.max_by_key(|site| site.len()))
+        let is_nearest = |site: &&str| {
+            let mut removed = self.removed.iter().filter(|removed| is_subdomain(removed, site));
+            !removed.any(|removed| canonical::is_host_of(host, removed) || is_subdomain(host, removed))
+        };
+        self.known(host).or_else(|| above.max_by_key(|site| site.len()).filter(is_nearest))
     }
 
     /// Returns true if the site's host and its subdomains may send its events.
@@ -286,6 +294,14 @@ mod tests {
         }
         assert!(!sites.has_host("a.example", "blog.a.example") && !sites.has_subdomains("a.example"));
         assert_eq!(sites.for_host("m.blog.a.example"), Some("blog.a.example"));
+    }
+
+    #[test]
+    fn the_pages_of_a_removed_site_do_not_pass_to_the_domain_above_it() {
+        let sites = Sites::default().with_added("\n!blog.a.example\na.example");
+        let hosts = ["blog.a.example", "m.blog.a.example", "shop.a.example"];
+        assert_eq!(hosts.map(|host| sites.for_host(host)), [None, None, Some("a.example")]);
+        assert_eq!(Vec::from_iter(sites.names()), ["a.example"]);
     }
 
     #[test]

@@ -197,8 +197,8 @@ pub(crate) enum Command {
     Retain(RetainOptions),
     /// Remove one visitor's identity from stored events
     ///
-    /// The events lose the visitor's hash, their ids, properties and exact times, and searches no longer find them. They still count
-    /// in views, sums and percentiles. Numbers of visitors that are counted from these hashes drop by one. Backups and events that
+    /// The events lose the visitor's hash, their ids, properties, own dimensions and exact times, and searches no longer find them.
+    /// They still count in views, sums and percentiles. Numbers of visitors that are counted from these hashes drop by one. Backups and events that
     /// were sent to destinations do not change.
     #[command(after_help = "Example:\n  tidemark forget --site example.com --visitor ann --dry-run")]
     Forget(ForgetOptions),

@@ -62,7 +62,7 @@ tidemark_server::settings! {
         /// Sites to accept events for, as site or site=origin, separated by commas
         ///
         /// Owners add further sites in the dashboard. Events of all others are refused.
-        /// `example.com` accepts events from the site's own pages, with or without www.
+        /// `example.com` accepts events from the site's own pages and those of its subdomains.
         /// `example.com=https://shop.example` accepts them only from pages of this origin and of others that are named so, `example.com=*`
         /// from all pages. `example.com=null` adds sandboxed frames, which any page can make.
         sites: Vec<String> => Flag::new("SITE[=ORIGIN]", values::edge_site).list().example("example.com").under("Events"),

@@ -227,7 +227,7 @@ fn unmeasured_kinds(events: &[CountedEvent], goal_kinds: &[String]) -> Vec<Findi
 fn ignored_fields(events: &[CountedEvent], Subject { schema, .. }: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();
     for (name, urls) in urls_by(events, |event| event.row.ignored_dimensions.clone()) {
-        let remedy = "Query it as more.NAME. To keep it after the raw events, start nodes and coordinators with --add-dimensions NAME.";
+        let remedy = "Query it as more.NAME. For a name without more., start nodes and coordinators with --add-dimensions NAME.";
         findings.push(ignored_field("dimension", &name, schema.dimensions(), remedy, urls));
     }
     for (name, urls) in urls_by(events, |event| event.row.ignored_values.clone()) {

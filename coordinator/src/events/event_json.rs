@@ -53,6 +53,8 @@ pub(crate) struct EventBody {
     pub(crate) rounded: BTreeMap<String, u32>,
     /// Values that were `NaN` or infinite, with the number of events.
     pub(crate) not_finite: BTreeMap<String, u32>,
+    /// The same for values that rounding would spoil.
+    pub(crate) needs_smaller_unit: BTreeMap<String, u32>,
     /// Dimensions that should have a time and have another text, with the number of events. They are stored as sent.
     pub(crate) not_a_time: BTreeMap<String, u32>,
 }
@@ -128,6 +130,9 @@ impl EventBody {
                 self.indexes.push(index);
                 for name in &parsed.unknown {
                     count_name(&mut self.unknown, name);
+                }
+                for name in &parsed.needs_smaller_unit {
+                    count_name(&mut self.needs_smaller_unit, name);
                 }
                 for name in &parsed.not_finite {
                     count_name(&mut self.not_finite, name);
@@ -216,6 +221,7 @@ struct ParsedElement {
     unknown: Vec<String>,
     rounded: Vec<String>,
     not_finite: Vec<String>,
+    needs_smaller_unit: Vec<String>,
 }
 
 fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
@@ -246,7 +252,13 @@ fn parse(element: &str, post: &JsonPost<'_>) -> Result<ParsedElement, String> {
                 ..v1::Event::default()
             };
             let unknown = json.others.into_iter().map(|(name, _)| name).collect();
-            Ok(ParsedElement { event, unknown, rounded: json.rounded, not_finite: json.not_finite })
+            Ok(ParsedElement {
+                event,
+                unknown,
+                rounded: json.rounded,
+                not_finite: json.not_finite,
+                needs_smaller_unit: json.needs_smaller_unit,
+            })
         },
     )
 }
@@ -353,17 +365,13 @@ mod tests {
     }
 
     #[test]
-    fn a_fraction_that_rounding_would_spoil_is_refused_with_its_scale() {
-        let event = |values: &str| format!(r#"{{"site":"s.de","url":"/","values":{values}}}"#);
-        let values =
-            [r#"{"cls":0.31}"#, r#"{"stars":"4.5"}"#, r#"{"input_ms":0.31,"metres":10.4,"cls":0.0}"#];
-        let body = body(&values.map(event).join("\n"));
-        assert_eq!(body.indexes, [2]);
-        assert!(
-            body.unreadable.iter().all(|(_, error)| error.contains("such as thousandths")),
-            "{:?}",
-            body.unreadable
+    fn a_fraction_that_rounding_would_spoil_is_named_and_its_event_counts() {
+        let body = body(
+            r#"{"site":"s.de","url":"/","values":{"cls":0.31,"stars":"4.5","input_ms":0.31,"metres":10.4,"zero":0.0}}"#,
         );
+        let kept = Vec::from_iter(body.events[0].values.iter().map(|entry| (&entry.key[..], entry.value)));
+        assert_eq!(kept, [(&b"input_ms"[..], 0), (b"metres", 10), (b"zero", 0)]);
+        assert_eq!(Vec::from_iter(body.needs_smaller_unit.keys()), ["cls", "stars"]);
     }
 
     #[test]

@@ -84,7 +84,7 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) address: Cow<'a, str>,
     pub(crate) dimensions: Dimensions<'a>,
     pub(crate) values: BTreeMap<String, i64>,
-    /// Names of the values that were `NaN`, infinite, or no amount of money.
+    /// Names of the values that were `NaN`, infinite, no amount of money, or fractions that need a smaller unit.
     pub(crate) unreadable_values: Vec<String>,
     /// HTTP status of the page; 0 if it is unknown.
     pub(crate) status: u16,
@@ -231,7 +231,7 @@ fn posted(element: &str, clock: SenderClock) -> Result<PostedEvent<'static>, Str
             visitor: json.visitor.into(),
             dimensions: json.dimensions.into_iter().map(|(name, text)| (name.into(), text.into())).collect(),
             values: json.values,
-            unreadable_values: json.not_finite,
+            unreadable_values: [json.not_finite, json.needs_smaller_unit].concat(),
             properties: json.properties.to_owned().into(),
         })
     })
@@ -267,6 +267,9 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
                     let number = value.parse().map(Value::Number);
                     let number = number.unwrap_or_else(|_| Value::String(value.into_owned()));
                     match json::number(name, &number) {
+                        Ok(_) if json::needs_smaller_unit(short, &number) => {
+                            posted.unreadable_values.push(short.to_owned())
+                        }
                         Ok(number) => _ = posted.values.insert(short.to_owned(), number.whole),
                         Err(error) => wrong = Some(error.to_string()),
                     }
@@ -288,6 +291,15 @@ pub(crate) fn from_query<'a>(query: &'a str, referer: Option<&'a str>) -> Post<'
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_pixel_counts_without_a_fraction_that_rounding_would_spoil() {
+        let event = from_query("url=/&v.cls=0.31&v.metres=10.4", None).events.remove(0).ok().unwrap();
+        assert_eq!(
+            (event.values, event.unreadable_values),
+            ([("metres".to_owned(), 10)].into(), vec!["cls".to_owned()])
+        );
+    }
 
     #[test]
     fn every_field_of_a_post_is_parsed_and_unknown_ones_are_ignored() {

@@ -155,7 +155,9 @@ pub(super) fn add_dimension(event: &mut PostedEvent<'_>, name: &str, value: Stri
 /// Adds a value, if the text is a number that is not negative.
 pub(super) fn add_value(event: &mut PostedEvent<'_>, name: &str, value: &str) {
     match value.parse::<f64>() {
-        Ok(value) if !value.is_finite() => event.unreadable_values.push(name.to_owned()),
+        Ok(value) if !value.is_finite() || json::needs_smaller_unit(name, &value.into()) => {
+            event.unreadable_values.push(name.to_owned())
+        }
         Ok(value) if value >= 0.0 => _ = event.values.insert(name.to_owned(), value.round() as i64),
         _ => {}
     }

@@ -301,7 +301,8 @@ async fn check_pages(world: &World, events: &[TestEvent]) {
     for table in [DeltaTable::Rows, DeltaTable::AllEvents] {
         let mut found: BTreeMap<String, i64> = BTreeMap::new();
         for row in rows_of(world, table).await {
-            *found.entry(format!("{} {}", row["site"], row["url"])).or_default() += sum(std::slice::from_ref(&row), "bytes");
+            *found.entry(format!("{} {}", row["site"], row["url"])).or_default() +=
+                sum(std::slice::from_ref(&row), "bytes");
         }
         assert_eq!(found, expected, "{table:?}");
     }

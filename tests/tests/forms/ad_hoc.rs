@@ -15,6 +15,7 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::http::Http;
 use tidemark_tests::traffic::history_support::DAY;
+use tidemark_tests::traffic::owner_records::hide;
 
 const SITE: &str = "shop.example";
 const REVENUE: &str = "sum(price_cents, purchase)";
@@ -206,6 +207,27 @@ async fn new_names_of_the_schema_reach_back_without_a_rebuild() {
     ];
     Questions::new(day, cases).check(&cluster.http).await;
     Questions::raw(day).check(&cluster.http).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_dimension_of_the_schema_reaches_back_to_months_and_can_correct_them() {
+    let day = days_before(clock().now(), 40);
+    let defaults = Schema::default();
+    let dimensions = [defaults.dimensions(), &["plan".to_owned()]].concat();
+    let schema = Arc::new(Schema::new(dimensions, defaults.measures().to_vec()).unwrap());
+    let mut cluster = Cluster::start(1, 4, clock(), |node, coordinator| {
+        relax_timeouts(node, coordinator);
+        coordinator.schema = Arc::clone(&schema);
+    })
+    .await;
+    post_sales(&cluster.http, day).await;
+    Case { forms: &[Form::NewDays, Form::Months], ..Case::ONE_DAY }.run(&mut cluster, async |_, _| {}).await;
+    restart(&mut cluster, 1, |node| node.schema = Arc::clone(&schema)).await;
+
+    let by_plan = |rows| Questions::new(day, [(json!({"measures": ["count()"], "groupBy": ["plan"]}), rows)]);
+    by_plan(json!([["", 102], ["pro", 3], ["trial \"ü\"", 1]])).check(&cluster.http).await;
+    cluster.set_records(SITE, vec![hide(SITE, day..day.plus(DAY), &[("plan", "pro")], None)]).await;
+    by_plan(json!([["", 102], ["trial \"ü\"", 1]])).check(&cluster.http).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

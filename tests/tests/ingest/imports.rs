@@ -97,7 +97,7 @@ impl World {
     /// Imports a copy of the log as the command does on a machine that has never seen it. Returns the key for visitors.
     async fn import_on(&self, machine: &str, text: &str) -> String {
         let options = ImportOptions { known: self.folder.path().join(machine).join(SITE), ..self.options() };
-        let key = share_states(&options, machine).await.unwrap();
+        let key = share_states(&options, Some(machine)).await.unwrap();
         fs::write(&self.log, text).unwrap();
         import(&options, &self.log, &*self.clock, |_| {}).await.unwrap();
         key
@@ -196,10 +196,12 @@ async fn a_visit_continues_after_any_number_of_known_lines() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn other_machines_continue_a_log_with_the_same_key_for_visitors() {
     let world = World::start().await;
+    let key = world.import_on("ann", &world.pages(1)).await;
+    assert_ne!(key, "ann", "other sites use the key of the machine, too");
     for (machine, lines, views) in
         [("ann", 100, 100), ("job", 100, 100), ("new", 130, 130), ("ann", 140, 140)]
     {
-        assert_eq!(world.import_on(machine, &world.pages(lines)).await, "ann");
+        assert_eq!(world.import_on(machine, &world.pages(lines)).await, key);
         assert_eq!(world.count("views").await, views, "{machine}");
     }
     let logs =

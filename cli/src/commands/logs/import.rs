@@ -75,9 +75,9 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         producer: random::producer_id,
     };
     // A given key stays on this machine.
-    let proposal = if logs.visitor_key.is_some() { String::new() } else { state::own_key(logs)? };
+    let own_key = logs.visitor_key.is_none().then(|| state::own_key(logs)).transpose()?;
     let site_key =
-        share_states(&options, &proposal).await.map_err(|error| name_remedy(error, &options.to))?;
+        share_states(&options, own_key.as_deref()).await.map_err(|error| name_remedy(error, &options.to))?;
     options.lines.salt = Some(salt_of_key(logs.visitor_key.as_ref().unwrap_or(&site_key)));
     if logs.files.len() > 1 {
         find_own_host(&options, &logs.files)?;

@@ -61,7 +61,7 @@ pub(super) struct LogOptions {
     #[arg(long)]
     pub(super) keep_query: bool,
 
-    /// Secret key for hashing visitors [default: a key that this machine keeps]
+    /// Secret key for hashing visitors [default: the site's key in the store; for replay, one that this machine keeps]
     ///
     /// Use the same key on all machines whose logs have the same visitors. With the key of edges that have --visitor fixed, a visitor is
     /// the same in logs and in browsers.

@@ -8,7 +8,7 @@ mod placement;
 mod sources;
 
 pub use lists::SchemaLists;
-pub use own::LATEST_DIMENSIONS;
+pub use own::{LATEST_DIMENSIONS, may_be_added};
 pub(crate) use sources::join_more_names;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};
 

@@ -112,6 +112,9 @@ pub fn put(
         None => version.records.push(record.clone()),
     }
     end_orphaned_invitations(version);
+    if matches!(record.content, Some(Content::Person(_))) {
+        suspend_orphans(version, &record.id);
+    }
     // A full site can still be removed.
     if matches!(record.content, Some(Content::Removal(_))) { Ok(()) } else { check_limits(version, &record) }
 }
@@ -167,7 +170,8 @@ pub fn delete(
     }
     let record = version.records.remove(position);
     if let Some(Content::Person(person)) = &record.content {
-        end_access(version, &record, &person.email);
+        suspend_orphans(version, &record.id);
+        end_mails(version, &record, &person.email);
     }
     end_orphaned_invitations(version);
     Ok(Some(record))
@@ -190,10 +194,20 @@ pub fn is_mail_to(record: &v1::OwnerRecord, person: &v1::OwnerRecord) -> bool {
     includes(&person.sites, only_site(record)) && mail.to.iter().any(|to| to.eq_ignore_ascii_case(email))
 }
 
-/// Suspends the tokens and mails that a removed person has made, and stops the mails to the person's address.
-fn end_access(version: &mut v1::OwnerSettings, person: &v1::OwnerRecord, email: &str) {
+/// Suspends the tokens and mails that a person has made, on the sites that the person does not own any more.
+fn suspend_orphans(version: &mut v1::OwnerSettings, person: &str) {
+    for at in 0..version.records.len() {
+        let record = &version.records[at];
+        if is_made_by(record, person) && !keeps_role(version, &record.author, Role::Owner, only_site(record))
+        {
+            version.records[at].is_suspended = true;
+        }
+    }
+}
+
+/// Stops the mails to the address of a removed person.
+fn end_mails(version: &mut v1::OwnerSettings, person: &v1::OwnerRecord, email: &str) {
     version.records.retain_mut(|record| {
-        record.is_suspended |= is_made_by(record, &person.id);
         let is_received = is_mail_to(record, person);
         let Some(Content::Mail(mail)) = record.content.as_mut().filter(|_| is_received) else { return true };
         mail.to.retain(|to| !to.eq_ignore_ascii_case(email));

@@ -32,6 +32,9 @@ const ORDER_DIMENSIONS: [&str; 9] = [
     "visit_entry",
 ];
 
+/// Most addresses of moved pages in a filter of a correction.
+const MAX_ADDRESSES: usize = 10_000;
+
 /// End of hidden events that go on: the start of a bucket in 2100.
 const NO_END: EventTime = EventTime::from_unix_ms(4_102_444_800_000);
 
@@ -51,7 +54,7 @@ pub fn import_number(kind: &str) -> Option<u32> {
 /// Selects the events of a query, as far as they have happened. A listed page stands for all addresses that it has now.
 ///
 /// # Errors
-/// If a filter is not about the events themselves, or old days would not have its field.
+/// If a filter is not about the events themselves, names a field outside the schema, or stands for too many addresses.
 pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEvents, QueryError> {
     let query = &plan.query;
     let is_lasting = |field: &Field| *field != Field::Site && !field.name().starts_with(MORE_PREFIX);
@@ -67,12 +70,10 @@ pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEve
         if let Some(moves) = moves.filter(|_| has_own_pages(&filter.field)) {
             let mut stored = filter.predicate.clone();
             stored.match_urls(&filter.field, &query.site, &KeepParams::all(), &StoredUrls::default());
-            let addresses =
-                |urls: &BTreeSet<String>| urls.iter().flat_map(|url| moves.addresses(url)).collect();
             match &stored {
-                Predicate::In(urls) => wire.r#in = addresses(urls),
-                Predicate::NotIn(urls) => wire.not_in = addresses(urls),
-                pattern if moves.may_divide_a_page(|url| pattern.passes_on(query.site.name(), url)) => {
+                Predicate::In(urls) => wire.r#in = all_addresses(urls, moves)?,
+                Predicate::NotIn(urls) => wire.not_in = all_addresses(urls, moves)?,
+                pattern if moves.may_divide_a_page(query.site.name(), pattern) => {
                     return Err(QueryError::new(
                         "filters",
                         "match only some addresses of a moved page: name the pages exactly, or undo the move first",
@@ -93,6 +94,19 @@ pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEve
         filters,
         amount: None,
     })
+}
+
+fn all_addresses(urls: &BTreeSet<String>, moves: &Moves) -> Result<Vec<String>, QueryError> {
+    let pages = BTreeSet::from_iter(urls.iter().map(|url| moves.current(url)));
+    if pages.iter().map(|page| moves.count_addresses(page)).sum::<usize>() > MAX_ADDRESSES {
+        return Err(QueryError::new(
+            "filters",
+            format!(
+                "name pages that have had over {MAX_ADDRESSES} addresses: name fewer, or filter by another field"
+            ),
+        ));
+    }
+    Ok(pages.iter().flat_map(|page| moves.addresses(page)).collect())
 }
 
 /// Extends hidden events to those that are still to come.

@@ -66,6 +66,18 @@ fn a_removed_owner_neither_strikes_back_nor_returns_by_a_spare_link() {
 }
 
 #[test]
+fn the_tokens_of_an_owner_stop_on_the_sites_that_the_owner_loses() {
+    let mut version = owners();
+    for site in ["a", "b"] {
+        let token = record(site, site, Content::Token(v1::SenderToken::default()));
+        change::put(&mut version, &author("bob", "*"), token).unwrap();
+    }
+    change::put(&mut version, &author("ann", "*"), invited("bob", "b", Role::Owner)).unwrap();
+    let suspended = version.records.iter().filter(|record| record.is_suspended);
+    assert_eq!(Vec::from_iter(suspended.map(|record| &record.id)), ["a"]);
+}
+
+#[test]
 fn a_link_works_once_and_until_it_expires() {
     let mut version = owners();
     let mut join =
@@ -118,8 +130,8 @@ fn a_removed_site_can_be_restored_until_its_erasure_begins() {
 }
 
 #[test]
-fn edges_get_an_empty_line_while_a_site_is_removed() {
-    for (removed, expected) in [("a", &["", "b", "c"][..]), ("b", &["", "a", "c"])] {
+fn edges_learn_of_a_removed_site() {
+    for (removed, expected) in [("a", &["", "!a", "b", "c"][..]), ("b", &["", "!b", "a", "c"])] {
         let sites = ["a", "b", "c"].map(|site| record(site, site, Content::Site(v1::AddedSite::default())));
         let records = sites.into_iter().chain([removal(removed)]).collect();
         let settings = Settings::new(v1::OwnerSettings { records, ..v1::OwnerSettings::default() }).unwrap();

@@ -14,6 +14,7 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128_with_seed};
@@ -103,6 +104,9 @@ pub(super) struct KnownLog {
     /// Value of the dimension `access_log` in its events.
     #[serde(default)]
     pub(super) title: String,
+    /// Time at which it got the title.
+    #[serde(default)]
+    entitled_ms: i64,
     /// Lines that are counted.
     pub(super) lines: u64,
     /// Lines with a known hash: the counted ones and the pending ones.
@@ -131,8 +135,9 @@ impl KnownLog {
     }
 
     /// Names the log after its file, unless it has a title. A part of the random number tells it from the others that had this name.
-    pub(super) fn entitle(&mut self, file_name: &str) {
+    pub(super) fn entitle(&mut self, file_name: &str, now: EventTime) {
         if self.title.is_empty() {
+            self.entitled_ms = now.as_unix_ms();
             let name = self.name();
             self.title = format!("{file_name} ({})", &name[name.len().saturating_sub(6)..]);
         }
@@ -355,6 +360,8 @@ impl KnownLogs {
     /// If the file cannot be read, or is an imported log that was changed ([`ChangedLog`]).
     pub(super) fn find(&self, path: &Path, first_line: &[u8]) -> anyhow::Result<Option<KnownLog>> {
         let mut candidates = self.beginning_with(first_line)?;
+        // Of equal logs, the last one continues: an owner may have left out the import that it repeats.
+        candidates.sort_by_key(|log| log.entitled_ms);
         let mut longest: Option<KnownLog> = None;
         let mut same_lines = 0;
         let mut lines = Fingerprint::default();
@@ -374,7 +381,7 @@ impl KnownLogs {
                 same_lines = lines.lines();
             }
             while let Some(at) = candidates.iter().position(|log| log.extent == lines.lines()) {
-                let log = candidates.swap_remove(at);
+                let log = candidates.remove(at);
                 longest = (log.last == lines.hash()).then_some(log).or(longest);
             }
         }
@@ -523,6 +530,19 @@ mod tests {
         log(folder.path(), &logs, &lines, 30);
         let path = log(folder.path(), &logs, &lines, 0);
         assert_eq!(logs.find(&path, b"line 0").unwrap().map(|log| log.lines), Some(30));
+    }
+
+    #[test]
+    fn among_equal_logs_the_last_import_continues() {
+        let folder = tempfile::tempdir().unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let lines = ["line 0".to_owned()];
+        let paths = [(); 3].map(|()| log(folder.path(), &logs, &lines, 1));
+        for (mut log, time) in logs.all().unwrap().into_iter().zip([1, 3, 2]) {
+            log.entitle("access.log", EventTime::from_unix_ms(time));
+            log.save().unwrap();
+        }
+        assert_eq!(logs.find(&paths[0], b"line 0").unwrap().unwrap().entitled_ms, 3);
     }
 
     #[test]

@@ -135,7 +135,7 @@ pub async fn import(
         Some(log) => log,
         None => logs.new_log(&first_line, xxh3_64(&(options.producer)()?.to_wire())),
     };
-    log.entitle(&path.file_name().unwrap_or_default().to_string_lossy());
+    log.entitle(&path.file_name().unwrap_or_default().to_string_lossy(), clock.now());
     let mut import = Import {
         options,
         clock,

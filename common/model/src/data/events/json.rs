@@ -131,24 +131,11 @@ pub fn number(field: &str, value: &Value) -> Result<Number, WrongValue> {
     parsed.ok_or_else(|| WrongValue::new(field, value, "a number"))
 }
 
-/// Refuses a value that rounding would change by over a twentieth, such as a layout shift of 0.31. A part of a millisecond does not matter.
-///
-/// # Errors
-/// The message names a smaller unit.
-pub fn check_scale(
-    field: &str,
-    value: &Value,
-    Number { whole, is_rounded }: Number,
-) -> Result<(), WrongValue> {
-    let sent = if is_rounded { value.as_f64().or_else(|| value.as_str()?.trim().parse().ok()) } else { None };
-    if sent.is_some_and(|sent| (sent - whole as f64).abs() > sent.abs() / 20.0) && !field.ends_with("_ms") {
-        return Err(WrongValue::new(
-            field,
-            value,
-            "a whole number of a smaller unit, such as thousandths: 310 for 0.31",
-        ));
-    }
-    Ok(())
+/// Returns true if rounding would change a value by over a twentieth, such as a layout shift of 0.31. Its event counts without it.
+/// A part of a millisecond does not matter.
+pub fn needs_smaller_unit(name: &str, value: &Value) -> bool {
+    let sent: Option<f64> = value.as_f64().or_else(|| value.as_str()?.trim().parse().ok());
+    sent.is_some_and(|sent| (sent - sent.round()).abs() > sent.abs() / 20.0) && !name.ends_with("_ms")
 }
 
 /// Returns true for a text like `1.000`, which spreadsheets of many countries write for 1000.

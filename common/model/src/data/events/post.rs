@@ -133,6 +133,8 @@ pub struct JsonEvent<'a> {
     pub rounded: Vec<String>,
     /// Names of the values that were `NaN` or infinite. The event counts without them.
     pub not_finite: Vec<String>,
+    /// The same for those that [rounding would spoil](json::needs_smaller_unit).
+    pub needs_smaller_unit: Vec<String>,
     /// JSON as it was sent, so that long numbers keep their digits, and at any depth: nodes check it.
     pub properties: &'a str,
     /// Fields that only the receiver may know.
@@ -194,7 +196,10 @@ impl<'a> JsonEvent<'a> {
             let field = format!("values.{name}");
             let value = json::value(&field, raw)?;
             let number = json::number(&field, &value)?;
-            json::check_scale(&field, &value, number)?;
+            if number.is_rounded && json::needs_smaller_unit(&name, &value) {
+                self.needs_smaller_unit.push(name);
+                continue;
+            }
             if number.is_rounded {
                 self.rounded.push(name.clone());
             }

@@ -18,6 +18,11 @@ const APPENDED_COLUMNS: [&str; 6] =
 /// Default dimensions of the last group.
 pub const LATEST_DIMENSIONS: &[&str] = DEFAULT_DIMENSIONS.split_at(35).0.split_at(30).1;
 
+/// Returns true if some schema can have a dimension of the user under this name.
+pub fn may_be_added(name: &str) -> bool {
+    !DEFAULT_DIMENSIONS[..EARLY_DEFAULTS].contains(&name)
+}
+
 fn is_later_default(name: &str) -> bool {
     DEFAULT_DIMENSIONS[EARLY_DEFAULTS..].contains(&name)
 }
@@ -107,9 +112,10 @@ impl Schema {
         self.column_rank(name)
     }
 
-    /// Returns the positions of the dimensions that are no defaults.
+    /// Returns the positions of the dimensions that the user has added, also under the name of a default.
     pub fn added_dimensions(&self) -> impl Iterator<Item = usize> {
-        (0..self.dimensions.len()).filter(|&at| !DEFAULT_DIMENSIONS.contains(&self.dimensions[at].as_str()))
+        let is_added = |name: &str| !DEFAULT_DIMENSIONS.contains(&name) || self.is_own_default(name);
+        (0..self.dimensions.len()).filter(move |&at| is_added(&self.dimensions[at]))
     }
 
     /// Returns true if the name is among the [`own_defaults`](Self::own_defaults).

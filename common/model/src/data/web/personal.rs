@@ -92,7 +92,7 @@ pub fn masked_address(address: Cow<'_, str>) -> Cow<'_, str> {
     let mut follows_action = false;
     let mut has_secret = false;
     for segment in segments.iter_mut().skip(first) {
-        if follows_action && has_random_run(segment) && !is_headline(segment) {
+        if follows_action && has_random_run(segment) && !is_headline(segment) && !is_public_id(segment) {
             (*segment, has_secret) = (SECRET, true);
         } else {
             follows_action = is_action(segment) || (follows_action && !is_headline(segment));
@@ -109,6 +109,11 @@ fn is_action(segment: &str) -> bool {
     let segment = segment.to_ascii_lowercase();
     words(&segment).count() <= ACTION_WORDS
         && words(&segment).any(|word| ACTIONS.iter().any(|action| word.starts_with(action)))
+}
+
+/// Returns true for the number of an article, like an ISBN, and for an address on a blockchain.
+fn is_public_id(segment: &str) -> bool {
+    segment.bytes().all(|byte| byte.is_ascii_digit()) || segment.starts_with("0x")
 }
 
 /// The groups of a UUID are no words, even if they have no digit.
@@ -173,6 +178,8 @@ mod tests {
             "/verify/the-ferry-was-late-4f3a2b1c0d9e",
             "/how-to-reset-your-password/9f8b7c6d5e4f3a2b",
             "/password/reset/done",
+            "/books/the-secret-garden/9780141321066",
+            "/token/0x6b175474e89094c44da98b954eedeac495271d0f",
             "/img/logo@2x.png",
             "/npm/vue@3.min.js",
             "/npm/react@18.2.0",

@@ -43,6 +43,11 @@ impl Folders {
         self.matching(url).next().is_some()
     }
 
+    /// Returns true if a page with this beginning can be in a folder that a move names.
+    pub(super) fn touches(&self, prefix: &str) -> bool {
+        self.contains(prefix) || self.beginnings.iter().any(|beginning| beginning.starts_with(prefix))
+    }
+
     fn step(&self, url: &str) -> Option<String> {
         let (beginning, rest) = self.matching(url).next()?;
         let current = self.renames.current(beginning).filter(|&current| current != beginning)?;

@@ -2,6 +2,7 @@
 
 use super::folders::{Folders, STAR};
 use super::renames::{HashMap, Renames};
+use crate::query::Predicate;
 use crate::query::partial::counted_hash;
 use std::borrow::Cow;
 use std::sync::OnceLock;
@@ -109,9 +110,18 @@ impl Moves {
             .sum()
     }
 
-    /// Returns true if a test can hold for one address of a page, and not for another.
-    pub(crate) fn may_divide_a_page(&self, passes: impl Fn(&str) -> bool) -> bool {
-        self.has_unlisted_pages() || self.pages.pairs().any(|(from, to)| passes(from) != passes(to))
+    /// Returns true if a pattern can hold for one address of a page, and not for another.
+    pub(crate) fn may_divide_a_page(&self, site: &str, pattern: &Predicate) -> bool {
+        let divides_folders = match pattern {
+            Predicate::Prefix(prefix) | Predicate::NotPrefix(prefix) if prefix.starts_with('/') => {
+                self.folders.touches(prefix)
+            }
+            _ => !self.folders.is_empty(),
+        };
+        let mut pages = self.pages.pairs();
+        divides_folders
+            || !self.hosts.is_empty()
+            || pages.any(|(from, to)| pattern.passes_on(site, from) != pattern.passes_on(site, to))
     }
 
     /// Returns an upper bound on the addresses of one page.
@@ -141,6 +151,10 @@ mod tests {
         Moves::new(&Vec::from_iter(&all))
     }
 
+    fn divides(moves: &Moves, prefix: &str) -> bool {
+        moves.may_divide_a_page("a.example", &Predicate::Prefix(prefix.to_owned()))
+    }
+
     #[test]
     fn a_chain_ends_at_its_last_address_and_a_circle_changes_nothing() {
         let moves = moves(&[("/a", "/b"), ("/b", "/c"), ("/c", "/a")]);
@@ -149,7 +163,7 @@ mod tests {
             assert_eq!(moves.addresses(url), ["/a", "/b", "/c"]);
         }
         assert!(!moves.joins("/d"));
-        assert!(moves.may_divide_a_page(|url| url == "/a") && !moves.may_divide_a_page(|url| url == "/d"));
+        assert!(divides(&moves, "/a") && !divides(&moves, "/d"));
     }
 
     #[test]
@@ -176,6 +190,7 @@ mod tests {
         }
         assert_eq!(moves.addresses("/blog/old/x"), ["/news/old/x", "/blog/old/x", "/archive/x"]);
         assert_eq!(moves.addresses("/b"), ["/blog/a", "/news/a", "/b"]);
+        assert_eq!(["/spam", "/blog/x", "/ne"].map(|prefix| divides(&moves, prefix)), [false, true, true]);
     }
 
     #[test]

@@ -214,6 +214,7 @@ fn reply(ack: v1::BatchAck, body: &EventBody) -> Reply {
         ("unknown_field", &body.unknown),
         ("rounded", &body.rounded),
         ("not_finite", &body.not_finite),
+        ("needs_smaller_unit", &body.needs_smaller_unit),
         ("not_a_time", &body.not_a_time),
     ] {
         for (name, &events) in names {

@@ -51,7 +51,8 @@ impl ColdPlan {
     ) {
         let Some(place) = self.events(slice, section_plan) else { return };
         for hidden in self.hidden_in(slice) {
-            for field in hidden.filters.iter().filter_map(|filter| self.footer.field_position(&filter.field))
+            for (field, _) in
+                hidden.filters.iter().filter_map(|filter| self.footer.hidden_field(&filter.field))
             {
                 chunks.extend(text_chunks(field));
                 chunks.insert(place.chunk(EventColumn::Key(field as u8)));

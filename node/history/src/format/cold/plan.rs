@@ -15,7 +15,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::events::personal_names::is_personal;
-use tidemark_model::data::schema::{Aggregate, DimensionSource, MORE_PREFIX, Measure, is_ad_hoc};
+use tidemark_model::data::schema::{
+    Aggregate, DEFAULT_DIMENSIONS, DimensionSource, MORE_PREFIX, Measure, is_ad_hoc,
+};
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_model::data::web::canonical::site_name;
@@ -126,12 +128,7 @@ impl ColdFooter {
         let mut dimensions = Vec::new();
         let mut own_names = Vec::new();
         for name in request.dimensions() {
-            if let DimensionSource::More(sent_as) = schema.dimension_source(name)
-                && name.starts_with(MORE_PREFIX)
-                && !is_personal(sent_as)
-            {
-                own_names.push(name.to_owned());
-            }
+            own_names.extend(self.own_name(name).map(|_| name.to_owned()));
             let field = Field::Dimension(name.to_owned());
             dimensions.extend(self.field_position(&field).map(|position| (position, field)));
         }
@@ -178,6 +175,18 @@ impl ColdFooter {
             DimensionSource::Kind => Some(KIND),
             DimensionSource::Minute | DimensionSource::More(_) => None,
         }
+    }
+
+    /// Returns the name under which the last field may have a dimension: `plan` for `more.plan`, and for a `plan` that the schema has got since.
+    pub(super) fn own_name<'n>(&self, name: &'n str) -> Option<&'n str> {
+        let DimensionSource::More(sent_as) = self.schema().dimension_source(name) else { return None };
+        (!is_personal(sent_as) && !DEFAULT_DIMENSIONS.contains(&name)).then_some(sent_as)
+    }
+
+    /// Returns the field that a correction's filter tests, and the name within it if it is the last one.
+    pub(super) fn hidden_field<'f>(&self, field: &'f Field) -> Option<(usize, Option<&'f str>)> {
+        let own = || Some((more_field(self.schema()), Some(self.own_name(field.dimension()?)?)));
+        self.field_position(field).map(|position| (position, None)).or_else(own)
     }
 
     fn requested_sites(&self, request: &ColdRequest) -> Vec<usize> {

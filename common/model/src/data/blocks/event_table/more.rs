@@ -4,12 +4,15 @@ use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::events::personal_names::is_personal;
 use crate::data::schema::{MORE_NAMES, Schema, is_automatic_dimension, join_more_names};
+use crate::data::web::personal::without_mail_addresses;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 const DIMENSIONS: &str = "dimensions";
 const VALUES: &str = "values";
+/// Most JSON of an event's dimensions in old days, where a text has up to 4,096 bytes.
+const MAX_LASTING_BYTES: usize = 4_000;
 
 /// Decoded entry of [`EventTable::more`](super::EventTable::more).
 #[derive(Debug, Default)]
@@ -35,18 +38,28 @@ impl MoreObject {
         self.0.get(VALUES)?.get(name)?.as_u64()
     }
 
-    /// Returns the part of an entry that outlasts the raw events: the sender's dimensions, except those with personal names. An anonymous day could not
-    /// forget these.
+    /// Returns the part of an entry that outlasts the raw events: the sender's dimensions, except personal names and mail addresses. An anonymous
+    /// day could not forget these. Of dimensions that are too long together, the shortest stay.
     pub fn lasting(text: &str) -> String {
         let Self(mut more) = Self::parse(text).unwrap_or_default();
-        let Some(Value::Object(mut dimensions)) = more.remove(DIMENSIONS) else { return String::new() };
-        dimensions.retain(|name, value| {
-            !is_personal(name)
-                && !is_automatic_dimension(name)
-                && value.as_str().is_some_and(|value| value.len() <= MAX_DIMENSION_BYTES)
+        let Some(Value::Object(dimensions)) = more.remove(DIMENSIONS) else { return String::new() };
+        let lasting =
+            dimensions.iter().filter(|(name, _)| !is_personal(name) && !is_automatic_dimension(name));
+        let mut entries = Vec::from_iter(lasting.filter_map(|(name, value)| {
+            let value = value.as_str().filter(|value| value.len() <= MAX_DIMENSION_BYTES)?;
+            Some(format!("{}:{}", json!(name), json!(without_mail_addresses(value.into()))))
+        }));
+        entries.sort_unstable_by(|a, b| (a.len(), a).cmp(&(b.len(), b)));
+        let mut bytes = 0;
+        entries.retain(|entry| {
+            bytes += entry.len() + 1;
+            bytes <= MAX_LASTING_BYTES
         });
-        dimensions.sort_keys();
-        if dimensions.is_empty() { String::new() } else { json!({ DIMENSIONS: dimensions }).to_string() }
+        if entries.is_empty() {
+            String::new()
+        } else {
+            format!(r#"{{"{DIMENSIONS}":{{{}}}}}"#, entries.join(","))
+        }
     }
 
     /// Returns an entry without its dimensions.
@@ -106,4 +119,28 @@ pub(super) fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usi
         block.values[column].plus_one[at] = plus_one;
     }
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lasting(dimensions: &Value) -> Value {
+        let text = MoreObject::lasting(&json!({DIMENSIONS: dimensions, VALUES: {"cents": 1}}).to_string());
+        serde_json::from_str(&text).unwrap()
+    }
+
+    #[test]
+    fn personal_names_and_mail_addresses_end_with_the_raw_events() {
+        let sent = json!({"plan": "\"pro\"", "user_id": "7", "user": "ann@mail.example"});
+        assert_eq!(lasting(&sent), json!({DIMENSIONS: {"plan": "\"pro\"", "user": "(mail)"}}));
+    }
+
+    #[test]
+    fn the_shortest_dimensions_last_if_all_are_too_long_for_a_text() {
+        let long = "x".repeat(1_000);
+        let sent =
+            json!({"a": long, "b": long, "c": long, "d": long, "e": "\u{1}".repeat(1_000), "plan": "pro"});
+        assert_eq!(lasting(&sent), json!({DIMENSIONS: {"a": long, "b": long, "c": long, "plan": "pro"}}));
+    }
 }

@@ -15,6 +15,7 @@ use crate::format::cold::slice::URL;
 use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::allowance::{Allowance, MemoryMeter, Stopped};
+use tidemark_model::data::blocks::event_table::MoreObject;
 use tidemark_model::data::blocks::hot_keys::url_of;
 use tidemark_model::data::frames::rows::builder::TextList as _;
 use tidemark_model::data::schema::REVENUE;
@@ -288,7 +289,7 @@ impl SiteScan<'_, '_> {
         let footer = &self.plan.footer;
         let none = || Ok(Bitmap::empty(place.events.range.len()));
         for filter in &hidden.filters {
-            let Some(field) = footer.field_position(&filter.field) else {
+            let Some((field, own_name)) = footer.hidden_field(&filter.field) else {
                 if filter.predicate.passes_on(self.site, "") {
                     continue;
                 }
@@ -297,7 +298,13 @@ impl SiteScan<'_, '_> {
             let texts = self.section.texts(field)?;
             let keys = Bitmap::from_lookups(&self.section.keys(slice, field)?, |key| {
                 let text = texts.text(key);
-                filter.predicate.passes_on(self.site, if field == URL { url_of(text) } else { text })
+                let passes = |text: &str| filter.predicate.passes_on(self.site, text);
+                match own_name {
+                    Some(name) => passes(
+                        &MoreObject::parse(text).unwrap_or_default().dimension(name).unwrap_or_default(),
+                    ),
+                    None => passes(if field == URL { url_of(text) } else { text }),
+                }
             });
             if keys.count() == 0 {
                 return none();

@@ -12,7 +12,6 @@ use crate::format::cold::slice::more_field;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_model::data::blocks::event_table::MoreObject;
-use tidemark_model::data::schema::MORE_PREFIX;
 
 /// Distinct combinations of the values in a section.
 #[derive(Default)]
@@ -42,7 +41,8 @@ impl SiteScan<'_, '_> {
     }
 
     fn read_own_values(&mut self, field: usize) -> Result<OwnValues, SegmentError> {
-        let names = Vec::from_iter(self.plan.own_names.iter().map(|name| &name[MORE_PREFIX.len()..]));
+        let names =
+            Vec::from_iter(self.plan.own_names.iter().filter_map(|name| self.plan.footer.own_name(name)));
         let mut values = OwnValues { by_text: Vec::new(), by_name: vec![Vec::new(); names.len()] };
         let mut combinations = BTreeMap::new();
         for text in self.section.texts(field)?.iter() {

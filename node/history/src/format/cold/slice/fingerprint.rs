@@ -12,7 +12,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use tidemark_model::data::blocks::event_table::{EventTable, MoreObject};
 use tidemark_model::data::blocks::hot_keys::salted_page;
 use tidemark_model::data::frames::dictionary::hash_text;
-use tidemark_model::data::schema::{DEFAULT_DIMENSIONS, Schema};
+use tidemark_model::data::schema::{Schema, may_be_added};
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::data::web::visits::is_mark;
 
@@ -130,7 +130,7 @@ impl Fingerprint {
 
     /// Adds the hash of each event's text. Each comes with the information whether the event is a mark.
     fn add_dimension(&mut self, name: &str, identities: &[u64], cells: impl Iterator<Item = (u64, bool)>) {
-        let is_own = !DEFAULT_DIMENSIONS.contains(&name);
+        let is_own = may_be_added(name);
         let cells = cells.map(|(cell, is_mark)| if is_own && is_mark { 0 } else { cell });
         self.dimensions.entry(name.to_owned()).or_default().add(identities, cells);
     }
