@@ -34,6 +34,6 @@ export default defineConfig({
     // The bookmarklet contains the overlay.
     fs: { allow: [".", "../../edge/tracker"] },
     // For `npm run dev` and `npx vite preview` next to a running program.
-    proxy: { "^/(tidemark\\.v1|v1|session)": process.env.TIDEMARK_AT ?? "http://127.0.0.1:8100" },
+    proxy: { "^/(tidemark\\.v1|v1|session|link-by-mail)": process.env.TIDEMARK_AT ?? "http://127.0.0.1:8100" },
   },
 });

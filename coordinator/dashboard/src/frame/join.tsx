@@ -9,6 +9,7 @@ import { problemText } from "./sign-in";
 
 export function Join({ secret }: { secret: string }) {
   const [name, setName] = useState("");
+  const [email, setEmail] = useState("");
   const [problem, setProblem] = useState<string>();
   const [isBusy, setBusy] = useState(false);
   useTheme();
@@ -19,7 +20,7 @@ export function Join({ secret }: { secret: string }) {
   async function enter(event: Event): Promise<void> {
     event.preventDefault();
     setBusy(true);
-    const problem = await join(secret, name);
+    const problem = await join(secret, name, email);
     setProblem(problem);
     // Without a problem, the page is reloading.
     setBusy(problem === undefined);
@@ -52,7 +53,18 @@ export function Join({ secret }: { secret: string }) {
               value={name}
               onInput={(event) => setName(event.currentTarget.value)}
             />
-            <p class="muted">Leave it empty if a colleague has invited you.</p>
+            <p class="muted">Leave it empty if a colleague has invited you, or if you have joined before.</p>
+            <label for="email">Your e-mail address (optional)</label>
+            <input
+              id="email"
+              class="field"
+              inputMode="email"
+              autocomplete="email"
+              autocapitalize="off"
+              value={email}
+              onInput={(event) => setEmail(event.currentTarget.value)}
+            />
+            <p class="muted">If this Tidemark sends mails, you can ask for a new link to this address.</p>
             <button type="submit" class="button" disabled={isBusy}>
               Join
             </button>

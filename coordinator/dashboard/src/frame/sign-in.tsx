@@ -2,7 +2,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { useTheme } from "../state/hooks";
-import { type SignedOut, providerLink, signIn } from "../state/session";
+import { type SignedOut, askForMailedLink, providerLink, signIn, useOffersMailedLinks } from "../state/session";
 import { Logo } from "./header";
 
 const ASK = "the person who looks after Tidemark";
@@ -31,6 +31,7 @@ const PROBLEMS = new Map([
   ],
   ["ended_access", "Your access has ended."],
   ["ended_invitation", "This link has expired or was used. Ask an owner for a new one."],
+  ["invalid_email", "This is not an e-mail address. Give one like ann@example.com, or leave the field empty."],
   ["no_sign_in", "This Tidemark has no sign-in, so it needs no invitation."],
   ["no_cookie", "Your browser did not keep you signed in. Allow cookies for this site, and try again."],
   ["unreachable", "Tidemark does not answer at the moment. Try again in a minute."],
@@ -45,6 +46,7 @@ export function SignIn({ session }: { session: SignedOut }) {
   // The token of a session was known once: its person has been removed.
   const [problem, setProblem] = useState(session.problem === "unknown_token" ? "ended_access" : session.problem);
   const [token, setToken] = useState("");
+  const offersLinks = useOffersMailedLinks();
   useTheme();
   useEffect(() => {
     document.title = "Sign in · Tidemark";
@@ -98,9 +100,47 @@ export function SignIn({ session }: { session: SignedOut }) {
           </details>
         </>
       )}
+      {offersLinks && <MailedLinkForm />}
       <p class="muted">
-        Did you join by a link? Ask an owner for a new one, or run <code>tidemark owner</code> on the server.
+        {offersLinks ? "No mail? Ask an owner for a link" : "Did you join by a link? Ask an owner for a new one"}, or
+        run <code>tidemark owner</code> on the server.
       </p>
     </main>
+  );
+}
+
+function MailedLinkForm() {
+  const [email, setEmail] = useState("");
+  const [isTaken, setTaken] = useState<boolean>();
+
+  async function ask(event: Event): Promise<void> {
+    event.preventDefault();
+    setTaken(undefined);
+    setTaken(await askForMailedLink(email));
+  }
+
+  return (
+    <form onSubmit={ask}>
+      <label for="email">Your e-mail address</label>
+      <input
+        id="email"
+        class="field"
+        inputMode="email"
+        autocomplete="email"
+        autocapitalize="off"
+        required
+        value={email}
+        onInput={(event) => setEmail(event.currentTarget.value)}
+      />
+      <p class={isTaken === undefined ? "muted" : "band"} data-kind={isTaken ? "note" : "partial"} role="status">
+        {isTaken === undefined && "Did you join by a link, and give your address? Then you can get a new link by mail."}
+        {isTaken === true &&
+          "If this address belongs to a person here, a link is on its way. It works for an hour. Wait five minutes before you ask again."}
+        {isTaken === false && problemText("unreachable")}
+      </p>
+      <button type="submit" class="button">
+        Send me a link
+      </button>
+    </form>
   );
 }

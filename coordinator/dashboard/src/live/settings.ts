@@ -10,11 +10,25 @@ interface Contents {
   site: { timezone: string; origins: string[] };
   /** A restored backup has no `eraseAt`. */
   removal: { eraseAt: string | null; isErased: boolean };
-  person: { name: string; role: Role; hasJoined: boolean; invitedUntil: string | null };
+  person: {
+    name: string;
+    role: Role;
+    hasJoined: boolean;
+    invitedUntil: string | null;
+    /** Tokens and mails that a removal of the person suspends. */
+    made: MadeRecord[];
+    /** Number of mails that go to the person's address. */
+    receives: number;
+  };
   token: { name: string };
   mail: { interval: string; to: string[]; failures: MailFailure[] | null };
   correction: { summary: string; reason: string; hidden: (HiddenEvents & { amount: number | null }) | null };
 }
+
+export type MadeRecord = { id: string; sites: [string] } & (
+  | { kind: "token"; name: string }
+  | { kind: "mail"; interval: string; to: string[] }
+);
 
 /** Receiver who lacks the last mail. */
 export interface MailFailure {
@@ -48,6 +62,8 @@ export interface FixedSetting {
 export interface Settings {
   editorOf: string[];
   ownerOf: string[];
+  /** Address of the caller, which may be empty. Null unless the caller is an invited person. */
+  email: string | null;
   records: OwnerRecord[];
   fixed: FixedSetting[];
 }
@@ -58,7 +74,7 @@ export interface HiddenEvents {
   filters: Filter[];
 }
 
-export type Selection = { events: HiddenEvents } | { order: { id: string; time: string } };
+export type Selection = { events: HiddenEvents & { ongoing?: boolean } } | { order: { id: string; time: string } };
 type Move = Partial<Record<"page" | "host", { from: string; to: string }>>;
 
 interface NewRecords {
@@ -123,6 +139,12 @@ export function deleteRecord(id: string): Promise<void> {
   return request("DELETE", `settings?${new URLSearchParams({ id })}`, null);
 }
 
+/** Sets the caller's address, or makes a link for another browser. */
+export function changeOwnRecord(change: { email: string } | { link: true }) {
+  return request<{ secret?: string }>("POST", "settings/me", JSON.stringify(change));
+}
+
+/** Ends a suspension. The caller becomes the author of a token or mail. */
 export function resumeRecord(id: string): Promise<void> {
   return request("POST", `settings/resumptions?${new URLSearchParams({ id })}`, null);
 }

@@ -150,9 +150,33 @@ export function signIn(token: string): Promise<string | undefined> {
   return begin("session", { token });
 }
 
-/** The same with the secret of an invitation. Only a person without a name gets this one. */
-export function join(secret: string, name: string): Promise<string | undefined> {
-  return begin("session-by-link", { secret, name });
+/**
+ * The same with the secret of an invitation. Only a person without a name gets this one. An empty address changes
+ * nothing.
+ */
+export function join(secret: string, name: string, email: string): Promise<string | undefined> {
+  return begin("session-by-link", { secret, name, email });
+}
+
+/** Returns true if the server sends links by mail, or undefined until it has replied. */
+export function useOffersMailedLinks(): boolean | undefined {
+  const [isOffered, setOffered] = useState<boolean>();
+  useEffect(() => {
+    fetch("link-by-mail", { headers: authorization() })
+      .then((response) => response.json())
+      .then(
+        (offer) => setOffered(offer.isOffered === true),
+        () => undefined,
+      );
+  }, []);
+  return isOffered;
+}
+
+/** Returns false if the server has not taken the request. Its reply is the same for known and unknown addresses. */
+export async function askForMailedLink(email: string): Promise<boolean> {
+  const request = { method: "POST", headers: authorization(), body: JSON.stringify({ email }) };
+  const response = await fetch("link-by-mail", request).catch(() => undefined);
+  return response?.ok === true;
 }
 
 /** Removes the secret of an invitation from the address, and returns it. */
@@ -170,7 +194,10 @@ async function begin(route: string, credentials: object): Promise<string | undef
       headers: authorization(),
       body: JSON.stringify(credentials),
     });
-    if (!response.ok) return ((await response.json()) as { code: string }).code;
+    if (!response.ok) {
+      const { code, field } = (await response.json()) as { code: string; field?: string | null };
+      return field === "email" ? "invalid_email" : code;
+    }
   } catch {
     return "unreachable";
   }

@@ -12,7 +12,7 @@ import { useSession } from "./session";
 const CHANGED = "tidemark-settings-changed";
 const RIGHTS_POLL_MS = 60_000;
 const RETRY_MS = 3_000;
-const NO_RIGHTS: Settings = { editorOf: [], ownerOf: [], records: [], fixed: [] };
+const NO_RIGHTS: Settings = { editorOf: [], ownerOf: [], email: null, records: [], fixed: [] };
 
 /** Rights and sites. Undefined until they are known, and without a sign-in. */
 export const Installation = createContext<Settings | undefined>(undefined);

@@ -48,7 +48,7 @@ export function InvitationForm({ site, owned, person, onClose }: Props) {
         <p class="muted">
           {person.isCaller
             ? "The link signs you in on another browser."
-            : "Using the link signs out the person’s other browsers. A new role or new sites apply at once."}
+            : "Using the link signs out the person’s other browsers, and deletes the person’s e-mail address. A new role or new sites apply at once."}
         </p>
       )}
       <Field label="Name" name="name" required maxLength={MAX_CHARACTERS} defaultValue={person?.name} />
