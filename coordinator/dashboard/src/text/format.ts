@@ -27,7 +27,7 @@ export function fine(number: number | null | undefined): string {
 }
 
 const PLURAL =
-  /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion|order|refund|row|line)s\b/;
+  /\b(view|visitor|visit|request|event|page|reason|share|click|reader|conversion|order|refund|row|line|mail)s\b/;
 
 /**
  * Returns the words that follow a formatted number: "view" after "1". Names from the configuration have no known

@@ -1,12 +1,13 @@
 // Section with the people who can sign in.
 
 import { seconds } from "../../answers/answer";
-import type { OwnerRecord } from "../../live/settings";
+import { type MadeRecord, type OwnerRecord, deleteRecord, resumeRecord } from "../../live/settings";
+import { ChangeForm } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import { listFixed, listRecords } from "../../state/records";
-import { capital, dateAndTime } from "../../text/format";
+import { capital, counted, dateAndTime } from "../../text/format";
 import { InvitationForm } from "./invitation";
-import { Delete, FixedRows, Head, Row, type SectionProps, Suspended, siteNames } from "./section";
+import { FixedRows, Head, Row, type SectionProps, Suspended, siteNames } from "./section";
 
 export function People({ site, sites, settings }: SectionProps) {
   const owned = settings.ownerOf.includes("*") ? ["*", ...sites] : settings.ownerOf;
@@ -31,15 +32,65 @@ export function People({ site, sites, settings }: SectionProps) {
                 {(close) => <InvitationForm site={site} owned={owned} person={person} onClose={close} />}
               </Opener>
             )}
-            {!person.isCaller && (
-              <Delete record={person} action="Remove" subject={name}>
-                This ends the person’s sessions, and the shared links that the person has made.
-              </Delete>
+            {person.canChange && !person.isCaller && (
+              <Opener label="Remove" title={`Remove ${name}`}>
+                {(close) => <RemovalForm person={person} onClose={close} />}
+              </Opener>
             )}
           </Row>
         );
       })}
       <FixedRows values={listFixed(settings, "group")} />
+    </>
+  );
+}
+
+function RemovalForm({ person, onClose }: { person: OwnerRecord<"person">; onClose: () => void }) {
+  async function remove(fields: FormData): Promise<void> {
+    // Taking a record over comes first, so that it works without a pause.
+    for (const id of fields.getAll("keep")) await resumeRecord(String(id));
+    await deleteRecord(person.id);
+  }
+
+  return (
+    <ChangeForm action="Remove" isDestructive onSubmit={remove} onClose={onClose}>
+      <p>This ends the person’s sessions, and the shared links that the person has made.</p>
+      {person.receives > 0 && (
+        <p>
+          The person’s address is taken out of {counted(person.receives, "mails")}. A mail without another receiver is
+          removed.
+        </p>
+      )}
+      {person.made.length > 0 && (
+        <fieldset>
+          <legend>The person has made these. They are suspended, unless you keep them as your own.</legend>
+          {person.made.map((record) => (
+            <label key={record.id}>
+              <input type="checkbox" name="keep" value={record.id} />
+              <span>
+                Keep <MadeName record={record} /> <span class="muted">{siteNames(record.sites)}</span>
+              </span>
+            </label>
+          ))}
+        </fieldset>
+      )}
+      {person.made.some(({ kind }) => kind === "token") && (
+        <p class="muted">
+          A suspended token sends no events. The person may still have a copy of a token that you keep.
+        </p>
+      )}
+    </ChangeForm>
+  );
+}
+
+function MadeName({ record }: { record: MadeRecord }) {
+  return record.kind === "token" ? (
+    <>
+      the token “<bdi>{record.name}</bdi>”
+    </>
+  ) : (
+    <>
+      the {record.interval} mail to <bdi>{record.to.join(", ")}</bdi>
     </>
   );
 }

@@ -80,7 +80,7 @@ export function Delete({ record, action, subject, children }: DeleteProps) {
   );
 }
 
-/** Mark of a record that a restore has suspended, with the button that resumes it. */
+/** Mark of a record that a restore or the removal of its author has suspended, with the button that resumes it. */
 export function Suspended({ record, subject }: Pick<DeleteProps, "record" | "subject">) {
   if (!record.isSuspended) return null;
   return (
@@ -90,7 +90,11 @@ export function Suspended({ record, subject }: Pick<DeleteProps, "record" | "sub
         <Opener label="Resume" title={`Resume ${subject}`}>
           {(close) => (
             <ChangeForm action="Resume" onSubmit={() => resumeRecord(record.id)} onClose={close}>
-              <p>This comes from a restored backup. Resume it only if nobody has removed it since that backup.</p>
+              <p>
+                {record.kind === "person"
+                  ? "This person comes from a restored backup, and may have been removed since. Resume only if the person should still have access."
+                  : "This was suspended because its author was removed, or because it comes from a restored backup. Resume it only if it should still work. You become its author."}
+              </p>
             </ChangeForm>
           )}
         </Opener>
