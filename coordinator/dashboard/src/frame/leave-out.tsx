@@ -23,7 +23,13 @@ export function LeaveOut({ address }: { address: Address }) {
   return (
     <Opener label="Leave this out" class="small-button toolbar-end">
       {(close) => (
-        <LeaveOutForm site={site} selection={{ events: { from, to, filters } }} example="Spam" onClose={close}>
+        <LeaveOutForm
+          site={site}
+          selection={{ events: { from, to, filters } }}
+          example="Spam"
+          offersOngoing={filters.length > 0}
+          onClose={close}
+        >
           <b>{describeFilters(filters)}</b>
           <br />
           {site}, {words}

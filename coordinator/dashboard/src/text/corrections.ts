@@ -1,12 +1,18 @@
 // Corrections in words.
 
 import type { Answers, Filter } from "../live";
+import type { HiddenEvents } from "../live/settings";
 import { dimensionTitle, valueName } from "./names";
 
 /** Returns each correction of some answers once. */
 export function appliedCorrections(answers: Answers): string[] {
   const applied = Object.values(answers).flatMap((answer) => answer?.facts?.corrections ?? []);
   return [...new Set(applied.map(({ summary, reason }) => (reason === "" ? summary : `${summary}: ${reason}`)))];
+}
+
+/** Returns true if a correction also hides the events that are still to come. The server ends it in the year 2100. */
+export function isOngoing({ to }: HiddenEvents): boolean {
+  return Date.parse(to) >= Date.UTC(2100, 0);
 }
 
 export function describeFilters(filters: readonly Filter[]): string {

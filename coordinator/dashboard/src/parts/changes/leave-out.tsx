@@ -13,13 +13,17 @@ interface Props {
   selection: Selection;
   /** Example of a reason. */
   example: string;
+  /** True if the owner may hide later events, too. The selection must have a filter. */
+  offersOngoing?: boolean;
   onHidden?: () => void;
   onClose: () => void;
   /** Description of the selection. */
   children: ComponentChildren;
 }
 
-export function LeaveOutForm({ site, selection, example, onHidden, onClose, children }: Props) {
+export function LeaveOutForm({ site, selection: given, example, offersOngoing, onHidden, onClose, children }: Props) {
+  const [ongoing, setOngoing] = useState(false);
+  const selection = ongoing && "events" in given ? { events: { ...given.events, ongoing } } : given;
   const key = JSON.stringify([site, selection]);
   const [preview, setPreview] = useState<{ key: string; effect?: Preview; problem?: string }>();
   useEffect(() => {
@@ -39,6 +43,12 @@ export function LeaveOutForm({ site, selection, example, onHidden, onClose, chil
   return (
     <ChangeForm action="Leave out" isDestructive isDisabled={!events} onSubmit={hide} onClose={onClose}>
       <p>{children}</p>
+      {offersOngoing && (
+        <label>
+          <input type="checkbox" checked={ongoing} onChange={() => setOngoing(!ongoing)} />
+          Also leave out all later events that match
+        </label>
+      )}
       <p class="band" data-kind={problem ? "error" : "note"} role="status" data-testid="preview">
         {problem ? sentence(problem) : previewText(effect)}
       </p>

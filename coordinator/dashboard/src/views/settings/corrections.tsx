@@ -4,7 +4,7 @@ import type { OwnerRecord } from "../../live/settings";
 import { MoveForm } from "../../parts/changes/move";
 import { Opener } from "../../parts/changes/opener";
 import { includesSite, listRecords } from "../../state/records";
-import { describeFilters } from "../../text/corrections";
+import { describeFilters, isOngoing } from "../../text/corrections";
 import { exact } from "../../text/format";
 import { Delete, Head, Row, type SectionProps, signature } from "./section";
 
@@ -25,7 +25,11 @@ export function Corrections({ site, settings }: SectionProps) {
         <Row
           key={correction.id}
           name={`${correction.summary}: ${correction.reason}`}
-          details={[describeHidden(correction), signature(correction)]}
+          details={[
+            describeHidden(correction),
+            correction.hidden && isOngoing(correction.hidden) && "also later events",
+            signature(correction),
+          ]}
         >
           <Delete record={correction} action="Undo" subject={`“${correction.reason}”`}>
             {correction.hidden ? "The events count again." : "Each address has its own row again."}
