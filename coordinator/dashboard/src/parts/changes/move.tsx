@@ -30,6 +30,11 @@ export function MoveForm({ site, subject, from = "", onMoved, onClose }: Props) 
     <ChangeForm action="Save move" onSubmit={save} onClose={onClose}>
       <Field label={`Old ${words.noun}`} name="from" required defaultValue={from} placeholder={words.from} />
       <Field label={`New ${words.noun}`} name="to" required autofocus={from !== ""} placeholder={words.to} />
+      {subject === "page" && (
+        <p class="muted">
+          To move a folder, end both addresses with a star: <code>/blog/*</code> to <code>/news/*</code>.
+        </p>
+      )}
       <Field label="Reason" name="reason" required maxLength={MAX_CHARACTERS} placeholder={words.reason} />
       <p class="muted">
         Both addresses of a page become one row with one history, and goals go on counting. You can undo this in
