@@ -5,7 +5,8 @@ import type { Answer } from "../../src/live";
 import type { Settings } from "../../src/live/settings";
 import { filtersOf } from "../../src/queries";
 import { includesSite, knownSites } from "../../src/state/records";
-import { appliedCorrections, describeFilters } from "../../src/text/corrections";
+import { appliedCorrections, describeFilters, isOngoing } from "../../src/text/corrections";
+import { readLogs, selectImport } from "../../src/views/settings/import-list";
 
 test("the menu has added and fixed sites, and no removed one", () => {
   const settings = {
@@ -38,4 +39,29 @@ test("the filters of a correction read as words", () => {
   expect(describeFilters(filtersOf({ "country!": ["DE"], "url*": ["/a"] }))).toBe(
     "Country is not Germany, Page contains /a",
   );
+});
+
+test("only a correction without an end is ongoing", () => {
+  const ends = ["2027-01-06T00:00:00Z", "2100-01-01T00:00:00Z"];
+  expect(ends.map((to) => isOngoing({ from: "2027-01-05T00:00:00Z", to, filters: [] }))).toEqual([false, true]);
+});
+
+test("each access log is selected by its name and its days, the newest first", () => {
+  const answer = {
+    columns: ["time", "access_log", "count()"],
+    rows: [
+      ["2026-12-30T00:00:00+01:00", "access.log (a1b2c3)", 5],
+      ["2026-12-31T00:00:00+01:00", "access.log (a1b2c3)", 2],
+      ["2027-01-01T00:00:00+01:00", "access.log (a1b2c3)", 0],
+      ["2027-01-01T00:00:00+01:00", "access.log (d4e5f6)", 1],
+      ["2027-01-01T00:00:00+01:00", "(other)", 9],
+    ],
+  } as Answer;
+  const logs = readLogs(answer);
+  expect(logs.map(({ count }) => count)).toEqual([1, 7]);
+  expect(logs.map(selectImport)[1]).toEqual({
+    from: "2026-12-30",
+    to: "2027-01-01",
+    filters: [{ dimension: "access_log", in: ["access.log (a1b2c3)"] }],
+  });
 });

@@ -3,7 +3,7 @@
 // Each dimension of the schema has a place. An `UNLISTED` dimension has one only if the address names it.
 
 import { READER_DIMENSIONS } from "../state/readers";
-import { type Schema, isAdHoc, isConversion } from "../state/schema";
+import { ACCESS_LOG, type Schema, isAdHoc, isConversion } from "../state/schema";
 import type { Scope } from "./index";
 
 export interface PanelChoice {
@@ -38,9 +38,10 @@ const REQUESTS = ["request", "status"];
 /** Dimensions of the content in the order of their tabs, before those of the configuration. */
 const BYLINE = ["section", "author", "tag"];
 /**
- * Dimensions that serve other parts of the page: their values are times, addresses and positions, which make no list.
+ * Dimensions that serve other parts of the page: their values are times, addresses, positions and files, which make
+ * no list.
  */
-export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url", "depth_marks"];
+export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url", "depth_marks", ACCESS_LOG];
 export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**
  * Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names.

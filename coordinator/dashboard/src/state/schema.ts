@@ -27,6 +27,11 @@ export function measuresOf({ measures }: Schema): string[] {
 }
 
 export const IMPORTED_VIEWS = "imported_views";
+/** Dimension with the name of the imported log that an event comes from. */
+export const ACCESS_LOG = "access_log";
+
+/** Sum of all amounts. A cell has no number if its amounts have several currencies. */
+export const REVENUE_CENTS = "revenue_cents";
 
 /** Kinds that the tracker, edges and logs send by themselves. */
 export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", "visit_continued", "view_continued"];
@@ -45,7 +50,7 @@ export function isDerivedKind(kind: string): boolean {
 const INGREDIENTS = [
   "bounces",
   "exits",
-  "revenue_cents",
+  REVENUE_CENTS,
   "visit_views",
   "visit_ms",
   "continued_visits",

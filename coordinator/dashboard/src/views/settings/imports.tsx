@@ -1,4 +1,4 @@
-// Section that uploads the history of another product, and lists earlier uploads.
+// Section that uploads the history of another product, and lists earlier uploads and imported access logs.
 
 import { useState } from "preact/hooks";
 import { useLive } from "../../live";
@@ -9,9 +9,9 @@ import { Opener } from "../../parts/changes/opener";
 import { Field } from "../../parts/field";
 import { linkTo } from "../../parts/link";
 import { Problems } from "../../parts/problems";
-import { IMPORTED_VIEWS } from "../../state/schema";
+import { ACCESS_LOG, IMPORTED_VIEWS } from "../../state/schema";
 import { counted, exact, sentence } from "../../text/format";
-import { importsQuery, readImports, selectImport } from "./import-list";
+import { type StoredImport, importsQuery, logsQuery, readImports, readLogs, selectImport } from "./import-list";
 import { Head, Row, type SectionProps } from "./section";
 
 export function Imports(props: SectionProps) {
@@ -79,18 +79,24 @@ function Outcome({ views, stored, known, laterRows, badLines, problems, rejected
   );
 }
 
-function ImportRows({ site, address, navigate, onHidden }: SectionProps & { onHidden: () => void }) {
-  const { answers, error } = useLive({ imports: importsQuery(site) });
+function ImportRows({ site, schema, address, navigate, onHidden }: SectionProps & { onHidden: () => void }) {
+  const { answers, error, isLoaded } = useLive({
+    imports: importsQuery(site),
+    ...(schema?.dimensions.includes(ACCESS_LOG) && { logs: logsQuery(site) }),
+  });
+  const logs = readLogs(answers["logs"]);
   const imports = readImports(answers["imports"]);
   return (
     <>
       <Problems error={error} notice={undefined} reported={answers} />
-      {answers["imports"] && imports.length === 0 && <p class="setting muted">No import counts for this site.</p>}
+      {isLoaded && answers["imports"] && imports.length + logs.length === 0 && (
+        <p class="setting muted">No import counts for this site.</p>
+      )}
       {imports.map((stored) => {
-        const { kind, firstDay, lastDay, views } = stored;
+        const { value, firstDay, lastDay, count: views } = stored;
         const range = `${firstDay}..${lastDay}`;
         return (
-          <Row key={kind} name={`${firstDay} to ${lastDay}`} details={[counted(views, "views")]}>
+          <Row key={value} name={`${firstDay} to ${lastDay}`} details={[counted(views, "views")]}>
             <a class="quiet-button" {...linkTo(address, { view: "traffic", range, where: {}, measure: "" }, navigate)}>
               Show in Traffic
             </a>
@@ -111,6 +117,31 @@ function ImportRows({ site, address, navigate, onHidden }: SectionProps & { onHi
           </Row>
         );
       })}
+      {logs.map((log) => (
+        <LogRow key={log.value} site={site} log={log} />
+      ))}
     </>
+  );
+}
+
+function LogRow({ site, log }: { site: string; log: StoredImport }) {
+  const { value, firstDay, lastDay, count } = log;
+  const days = firstDay === lastDay ? firstDay : `${firstDay} to ${lastDay}`;
+  return (
+    <Row name={value} details={["Access log", days, counted(count, "events")]}>
+      <Opener label="Leave this out">
+        {(close) => (
+          <LeaveOutForm
+            site={site}
+            selection={{ events: selectImport(log) }}
+            example="Wrong log"
+            offersOngoing
+            onClose={close}
+          >
+            The access log <bdi>{value}</bdi>, {days}. Other events of these days still count.
+          </LeaveOutForm>
+        )}
+      </Opener>
+    </Row>
   );
 }
