@@ -98,6 +98,12 @@ test("a range that has ended has all its steps, and none that is running", () =>
   expect(series).toMatchObject({ running: 24, pace: null });
 });
 
+test("a step with several currencies has no revenue, and a step without events has 0", () => {
+  const answer = { columns: ["time", "revenue_cents"], rows: [[at(23, 1), null]], facts: undefined };
+  const steps = { range: range("yesterday"), step: 3_600, nowSeconds: NOW };
+  expect(seriesOf(answer, { ...steps, column: "revenue_cents", absent: 0 }).now.slice(0, 3)).toEqual([0, null, 0]);
+});
+
 test("a range until now has no empty step at its start when a step begins", () => {
   const next = Math.floor(NOW / 300) * 300 + 300;
   const time = (step: number) => new Date(step * 1_000).toISOString();

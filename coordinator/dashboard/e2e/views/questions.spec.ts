@@ -118,6 +118,23 @@ test("Now and Traffic say why today is unusual, and a click sets that filter", a
   await expect(page.getByTestId("total-views")).toHaveText("600");
 });
 
+test("amounts in several currencies have no sum, until a filter chooses one", async ({ page }) => {
+  const site = "currencies.example";
+  const order = { site, url: "/thanks", kind: "purchase", time: NOW - 10 * MINUTE };
+  await cluster.send([
+    { site, url: "/thanks", time: order.time },
+    { ...order, dimensions: { currency: "EUR" }, values: { revenue_cents: 990 } },
+    { ...order, dimensions: { currency: "JPY" }, values: { revenue_cents: 1_500 } },
+  ]);
+  await open(page, site, "view=traffic&range=today&measure=revenue_cents");
+  await expect(page.getByTestId("total-revenue_cents")).toHaveText("–");
+  await expect(page.getByTestId("url-row").getByTestId("revenue_cents")).toHaveText(["–"]);
+  await expect(page.getByTestId("traffic-view")).toContainText("several currencies");
+  await expect(page.getByTestId("traffic-view")).not.toContainText(/NaN|Nothing was counted/);
+  await page.getByTestId("table-currency").getByRole("button", { name: "EUR" }).click();
+  await expect(page.getByTestId("total-revenue_cents")).toHaveText("990");
+});
+
 test("sales that stop while views go on have a reason, which is no filter", async ({ page }) => {
   const site = "broken.example";
   await cluster.send(

@@ -1,6 +1,7 @@
 // Amounts of money. Different currencies are never added up.
 
 import { type Entry, number, text } from "./answer";
+import { REVENUE_CENTS } from "../state/schema";
 import { NONE } from "../text/format";
 
 /** Amounts in the smallest unit of each currency. The key is empty if events name none. */
@@ -21,6 +22,11 @@ export function addMoney(parts: Iterable<readonly [currency: string, amount: num
 
 export function readMoney(rows: readonly Entry[], column: string): Money {
   return addMoney(rows.map((row) => [readCurrency(row), number(row[column]) ?? 0]));
+}
+
+/** Returns true if a row has amounts, but no sum of them. */
+export function mixesCurrencies(row: Entry | undefined, measure: string): boolean {
+  return measure === REVENUE_CENTS && row?.[measure] === null;
 }
 
 export function readCurrency(row: Entry): string {

@@ -2,7 +2,7 @@
 
 import type { Answer, Cell } from "../live";
 import { type Range, stepsOf } from "../state/ranges";
-import { isAdditive } from "../state/schema";
+import { REVENUE_CENTS, isAdditive } from "../state/schema";
 import { stepsUntil, timeText } from "../state/zone";
 import { type Entry, entries, number, seconds } from "./answer";
 
@@ -50,9 +50,10 @@ export function seriesOf(answer: Answer, { column, range, step, absent, nowSecon
   const found = times.findIndex((time) => time >= runningFrom);
   const running = found < 0 ? count : found;
   const now = new Array<number | null>(count).fill(absent);
+  const ofEmptyCell = column === REVENUE_CENTS ? null : absent;
   for (const row of rows) {
     const position = positionOf(row[timeAt], times, step);
-    if (position >= 0 && position < count) now[position] = number(row[at]) ?? absent;
+    if (position >= 0 && position < count) now[position] = number(row[at]) ?? ofEmptyCell;
   }
   const then = earlierNumbers(earlier ?? answer, `versus.${column}`, times, running);
   return { times, now, then, running, pace: paceOf(now, running, (nowSeconds - (times[running] ?? 0)) / step) };

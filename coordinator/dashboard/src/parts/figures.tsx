@@ -21,7 +21,7 @@ import { type Scope, countOf, figuresOf, hasActive, shownMeasure } from "../quer
 import { UsualMark } from "./usual/mark";
 import { Estimated, ReadersGap } from "./facts";
 import { Trend } from "./trend";
-import { formatMoney, readMoney } from "../answers/money";
+import { formatMoney, mixesCurrencies, readMoney } from "../answers/money";
 
 interface Props {
   answers: Answers;
@@ -46,6 +46,12 @@ export function Figures({ answers, scope, without = [] }: Props) {
         if (measure !== scope.measure && ((!isCount(measure) && value === null) || without.includes(measure)))
           return null;
         const title = isPerCount(measure) ? READING_TIME : titleFor(measure, scope.audience);
+        if (mixesCurrencies(entries(totals)[0], measure))
+          return (
+            <Figure key={measure} id={`total-${measure}`} title={title} value={NONE}>
+              several currencies: filter by one
+            </Figure>
+          );
         // Earlier periods and the usual have only own views, so this sum has no comparison.
         if (measure === count && imported > 0)
           return (

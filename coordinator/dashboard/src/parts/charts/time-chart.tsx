@@ -104,7 +104,7 @@ function describe(
   const peak = at === undefined || most === 0 ? "nothing yet" : `highest ${format(most)}, ${stepLabel(at, step)}`;
   const latest =
     series.running < series.now.length
-      ? `, ${format(series.now[series.running] ?? 0)} so far since ${stepLabel(series.times[series.running] ?? 0, step)}`
+      ? `, ${format(series.now[series.running] ?? null)} so far since ${stepLabel(series.times[series.running] ?? 0, step)}`
       : "";
   const compared = versusLabel === undefined ? "" : ` A second line shows ${versusLabel}.`;
   return `${title} over time: ${peak}${latest}.${compared}`;

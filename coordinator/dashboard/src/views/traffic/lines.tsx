@@ -1,6 +1,8 @@
 // Card with the chart of a view, the choice of its measure, and the notes of the site.
 
 import { useMemo, useState } from "preact/hooks";
+import { entries } from "../../answers/answer";
+import { mixesCurrencies } from "../../answers/money";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
 import type { Answer, Answers } from "../../live";
@@ -66,6 +68,7 @@ export const Lines = memo(
     );
     const nowSeconds = useNow();
     const step = STEP_SECONDS[range.granularity];
+    const isMixed = entries(answer).some((row) => mixesCurrencies(row, measure));
     const absent = isAdditive(measure) ? 0 : null;
     const series = useMemo(
       () => answer && seriesOf(answer, { column: measure, range, step, absent, nowSeconds, earlier }),
@@ -101,7 +104,8 @@ export const Lines = memo(
           />
         </div>
         <Gap answer={answer} />
-        {!hasImports && series?.now.every((value) => !value) && answer?.facts?.complete && (
+        {isMixed && <p class="nothing">The line has a gap for each step with several currencies.</p>}
+        {!hasImports && !isMixed && series?.now.every((value) => !value) && answer?.facts?.complete && (
           <p class="nothing">{nothingCounted(scope)}</p>
         )}
         <TimeChart

@@ -1,6 +1,7 @@
 // Orders of the table of top pages: by the numbers of the range, by growth, or by the reading time.
 
 import { type Entry, entries, number } from "../../answers/answer";
+import { mixesCurrencies } from "../../answers/money";
 import type { Answers, Queries } from "../../live";
 import { BYLINE, pageColumns } from "../../queries/pages";
 import { withPanel } from "../../state/address";
@@ -112,7 +113,9 @@ export function orderedPages(scope: Scope, { urls }: Answers): Entry[] {
   // Pages with events of other kinds have rows, too.
   if (order === "top")
     return entries(urls).filter((row) =>
-      isAdditive(scope.measure) ? number(row[scope.measure]) : number(row[scope.measure]) !== null,
+      isAdditive(scope.measure)
+        ? number(row[scope.measure]) || mixesCurrencies(row, scope.measure)
+        : number(row[scope.measure]) !== null,
     );
   const count = countOf(scope);
   const isListed = (row: Entry) =>

@@ -22,7 +22,7 @@ import { type Direction, SortHead } from "../../parts/lists/sort";
 import type { Navigate } from "../../state/hooks";
 import type { Address } from "../../state/address";
 import { STEP_SECONDS } from "../../state/ranges";
-import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../../state/schema";
+import { IMPORTED_VIEWS, REVENUE_CENTS, isAdditive, readingMeasure } from "../../state/schema";
 import {
   ORDER_TITLES,
   type PageOrder,
@@ -238,7 +238,11 @@ export function seriesBy(
     absent: isAdditive(measure) ? 0 : null,
     nowSeconds: Date.now() / 1_000,
   } as const;
-  for (const [value, rows] of rowsOf) lines.set(value, seriesOf({ ...answer, rows }, options));
+  for (const [value, rows] of rowsOf) {
+    const series = seriesOf({ ...answer, rows }, options);
+    // A sparkline would draw a step with several currencies as 0.
+    if (measure !== REVENUE_CENTS || !series.now.includes(null)) lines.set(value, series);
+  }
   return lines;
 }
 
