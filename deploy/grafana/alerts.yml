@@ -82,6 +82,15 @@ groups:
           description: "Check that the nodes reach each other, and that none hangs or has an expired certificate."
           runbook: docs/runbook.md#tidemarkpeersfail
 
+      - alert: TidemarkCertificateEnds
+        expr: max by (node) (tidemark_condition{condition=~"certificate-ends"}) >= 2
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}The certificate of a node ends within 14 days."
+          description: "Renew it: members read the new files without a restart."
+          runbook: docs/runbook.md#tidemarkcertificateends
+
       - alert: TidemarkShardsNotReady
         expr: max by (node) (tidemark_condition{condition=~"shards-not-ready|recovering"}) >= 2
         for: 10m

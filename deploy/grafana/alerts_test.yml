@@ -124,22 +124,6 @@ tests:
               description: "Look for pauses of the node, a lack of CPU time, or lost datagrams. Its shards move each time."
               runbook: docs/runbook.md#tidemarkmemberflaps
 
-  - name: TidemarkCertificateEnds
-    interval: 1m
-    input_series:
-      - { series: 'tidemark_condition{condition="certificate-ends",node="n1",instance="a"}', values: "1x19 2x20" }
-      - { series: 'tidemark_condition{condition="certificate-ends",node="n1",instance="b"}', values: "1x19 2x20" }
-    alert_rule_test:
-      - { eval_time: 19m, alertname: TidemarkCertificateEnds }
-      - eval_time: 20m
-        alertname: TidemarkCertificateEnds
-        exp_alerts:
-          - exp_labels: { severity: ticket, node: n1 }
-            exp_annotations:
-              summary: "n1: The certificate of a node ends within 14 days."
-              description: "Renew it: members read the new files without a restart."
-              runbook: docs/runbook.md#tidemarkcertificateends
-
   - name: TidemarkGossipRefused
     interval: 1m
     input_series:
@@ -171,6 +155,22 @@ tests:
               summary: "n1: More than six calls of a node to other nodes fail per minute."
               description: "Check that the nodes reach each other, and that none hangs or has an expired certificate."
               runbook: docs/runbook.md#tidemarkpeersfail
+
+  - name: TidemarkCertificateEnds
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="certificate-ends",node="n1",instance="a"}', values: "1x19 2x20" }
+      - { series: 'tidemark_condition{condition="certificate-ends",node="n1",instance="b"}', values: "1x19 2x20" }
+    alert_rule_test:
+      - { eval_time: 19m, alertname: TidemarkCertificateEnds }
+      - eval_time: 20m
+        alertname: TidemarkCertificateEnds
+        exp_alerts:
+          - exp_labels: { severity: ticket, node: n1 }
+            exp_annotations:
+              summary: "n1: The certificate of a node ends within 14 days."
+              description: "Renew it: members read the new files without a restart."
+              runbook: docs/runbook.md#tidemarkcertificateends
 
   - name: TidemarkShardsNotReady
     interval: 1m

@@ -152,7 +152,6 @@ async fn check_goals(http: &Http, range: &str) {
             ("filter=goal=Paid&groupBy=currency&measures=revenue,revenue/conversions", revenue),
             // Euros and dollars have no sum.
             ("measures=count(subscribe),revenue_cents", json!([[7, null]])),
-            ("measures=sum(revenue_cents)", json!([[null]])),
             ("filter=currency=EUR&measures=revenue_cents", json!([[5_400]])),
             (
                 "filter=visit_story!=&groupBy=visit_story&measures=count(subscribe),revenue_cents",

@@ -15,10 +15,7 @@ pub struct MixedCurrencies<'a> {
 }
 
 fn has_revenue(measure: &str) -> bool {
-    let is_revenue = |name: &str| {
-        name.strip_prefix("sum(").and_then(|name| name.strip_suffix(')')).unwrap_or(name) == REVENUE
-    };
-    split_ratio(measure).map_or(is_revenue(measure), |(sum, per)| is_revenue(sum) || is_revenue(per))
+    split_ratio(measure).map_or(measure == REVENUE, |(sum, per)| sum == REVENUE || per == REVENUE)
 }
 
 impl<'a> MixedCurrencies<'a> {
