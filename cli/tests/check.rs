@@ -93,13 +93,13 @@ fn a_check_shows_events_as_they_arrive_and_ends_in_a_verdict() {
     let output = run(&["check", "www.example.com", "--at", &world.node.coordinator, "--for", "0s"]);
     assert!(stdout(&output).ends_with("All is well: example.com is counted right.\n"), "{}", stdout(&output));
 
-    world.view("example.com", "https://m.example.com", "/mobile");
+    world.view("example.com", "https://m.example.org", "/mobile");
     world.view("exampel.com", "https://example.com", "/typo");
-    check.line_with("https://m.example.com/mobile · the edge does not accept this origin");
+    check.line_with("https://m.example.org/mobile · the edge does not accept this origin");
     check.line_with("https://example.com/typo · the edge does not have the site");
     check.signal("INT");
-    check.line_with("add example.com=https://m.example.com to --sites");
-    check.line_with("example.com is not counted right: 2 problems.");
+    check.line_with("add example.com=https://m.example.org to --sites");
+    check.line_with("example.com is not counted right: 1 problem.");
     assert_eq!(check.exit_code(), 1);
     assert_eq!(world.check(&["example.com", "--url", "/ferry"]), (0, "ok".to_owned(), Vec::new()));
     assert_eq!(world.check(&["example.com", "--since", "0s"]).1, "waiting");

@@ -83,7 +83,7 @@ impl Sites {
         Ok(Self { origins: sites, sandboxed, ..Self::default() })
     }
 
-    /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed one, and `!NAME` names it.
+    /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed one, and `#NAME` names it.
     /// A site that is here already keeps its origins.
     pub(crate) fn with_added(&self, lines: &str) -> Self {
         // A line that a later release has written must not cost the other sites their events.
@@ -91,7 +91,7 @@ impl Sites {
         let added = Self::parse(valid).unwrap_or_default();
         let mut all = self.clone();
         all.has_removed = lines.lines().any(str::is_empty);
-        all.removed = lines.lines().filter_map(|line| line.strip_prefix('!')).map(str::to_owned).collect();
+        all.removed = lines.lines().filter_map(|line| line.strip_prefix('#')).map(str::to_owned).collect();
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.added.extend(added.origins.keys().filter(|site| self.known(site).is_none()).cloned());
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn the_pages_of_a_removed_site_do_not_pass_to_the_domain_above_it() {
-        let sites = Sites::default().with_added("\n!blog.a.example\na.example");
+        let sites = Sites::default().with_added("\n#blog.a.example\na.example");
         let hosts = ["blog.a.example", "m.blog.a.example", "shop.a.example"];
         assert_eq!(hosts.map(|host| sites.for_host(host)), [None, None, Some("a.example")]);
         assert_eq!(Vec::from_iter(sites.names()), ["a.example"]);

@@ -242,7 +242,7 @@ impl Settings {
         if added.map(only_site).any(|name| is_permitted(name) && self.is_removed(name)) {
             lines.push(String::new());
         }
-        lines.extend(self.removed.iter().filter(|name| is_permitted(name)).map(|name| format!("!{name}")));
+        lines.extend(self.removed.iter().filter(|name| is_permitted(name)).map(|name| format!("#{name}")));
         for (name, site) in self.sites().filter(|(name, _)| is_permitted(name)) {
             let moves = self.correction_records(name).flat_map(|(_, correction)| &correction.moves);
             let hosts = moves.filter(|moved| moved.is_host).flat_map(|moved| [&moved.from, &moved.to]);

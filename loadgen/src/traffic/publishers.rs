@@ -313,6 +313,7 @@ mod tests {
         assert_eq!(
             lacking,
             BTreeSet::from([
+                "access_log",
                 "depth_marks",
                 "link_place",
                 "link_url",

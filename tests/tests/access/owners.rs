@@ -508,7 +508,7 @@ async fn the_tokens_and_mails_of_a_removed_person_stop_unless_an_owner_takes_the
     }
     for (site, expected) in [
         (SHOP, json!([[["private@example.com"], true], [["ann@example.com"], false]])),
-        (OTHER, json!([[["ann@example.com", "LO@example.com"], false]])),
+        (OTHER, json!([[["LO@example.com", "ann@example.com"], false]])),
     ] {
         let mails =
             listed(site, "mail").await.into_iter().map(|mail| json!([mail["to"], mail["isSuspended"]]));
@@ -521,6 +521,7 @@ async fn a_correction_that_goes_on_hides_events_after_its_range() {
     let shop = Shop::open().await;
     let owner = &shop.server.owner;
     let correction = |filters: Value| json!({"site": SHOP, "reason": "Flood", "events": {"from": "-3d", "to": "-2d", "filters": filters, "ongoing": true}});
+    shop.post("purchase", "0", "/flood", 100).await;
     assert_eq!(owner.send(Method::POST, CORRECTIONS, correction(json!([]))).await.status(), 400);
     owner.post(CORRECTIONS, correction(json!([{"dimension": "url", "in": ["/flood"]}]))).await;
     shop.post("purchase", "1", "/flood", 100).await;
@@ -541,5 +542,5 @@ async fn a_star_moves_a_folder_only_at_the_end_of_both_addresses() {
     }
     let pages =
         owner.get(&format!("/v1/query?site={SHOP}&from=-1d&groupBy=url&measures=count(purchase)")).await;
-    assert_eq!(pages["rows"], json!([["/news", 1], ["/news/a", 1]]));
+    assert_eq!(pages["rows"], json!([["/news/", 1], ["/news/a", 1]]));
 }

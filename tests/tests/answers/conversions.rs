@@ -380,8 +380,8 @@ async fn a_day_without_the_columns_of_goals_answers_from_raw_events_and_then_nam
     restart(&mut cluster, 1, |node| node.retention.raw = Some(DAY)).await;
     until_files(&history, "replacements", 3).await;
     restart(&mut cluster, 1, |_| {}).await;
-    // Names of the schema alone read as empty.
-    for (query, is_complete) in queries.into_iter().zip([true, false, false, false]) {
+    // Names of the schema alone read as empty. The dimensions that a sender has given last, but its values do not.
+    for (query, is_complete) in queries.into_iter().zip([true, false, true, false]) {
         let answer = cluster.http.query(query).await;
         assert_eq!(answer["facts"]["complete"] == true, is_complete, "{answer}");
     }

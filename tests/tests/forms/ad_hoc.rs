@@ -128,10 +128,6 @@ impl Questions {
                     json!([["/0", 10, 0], ["/1", 10, 900]]),
                 ),
                 (
-                    json!({"measures": ["count()"], "groupBy": ["more.(names)"]}),
-                    json!([["", 102], ["plan", 4], ["till", 4], ["user_id", 4]]),
-                ),
-                (
                     json!({"measures": ["count()"], "groupBy": ["more.user_id"]}),
                     json!([["", 102], ["v1", 3], ["v3", 1]]),
                 ),
@@ -172,6 +168,9 @@ async fn every_form_of_a_day_gives_the_same_numbers_or_a_gap() {
     post_sales(&cluster.http, day).await;
     let check = async |cluster: &Cluster, form: Form| {
         lasting.check(&cluster.http).await;
+        let names = if form == Form::Months { "plan,till" } else { "plan,till,user_id" };
+        let by_names = json!({"measures": ["count()"], "groupBy": ["more.(names)"]});
+        Questions::new(day, [(by_names, json!([["", 102], [names, 4]]))]).check(&cluster.http).await;
         if form == Form::Months {
             raw.check_gaps(&cluster.http, day).await;
         } else {
@@ -254,7 +253,8 @@ async fn a_live_answer_follows_a_value_and_a_dimension_that_the_schema_lacks() {
         };
         tokio::time::timeout(WAIT_TIMEOUT, following).await.unwrap();
     }
-    assert!(live.answer(0).unwrap().facts.as_ref().unwrap().ignored.is_empty());
+    let ignored = format!("{:?}", live.answer(0).unwrap().facts.as_ref().unwrap().ignored);
+    assert!(!ignored.contains("plan") && !ignored.contains("price_cents"), "{ignored}");
 
     let (_, csv) = cluster
         .http

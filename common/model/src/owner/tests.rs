@@ -131,7 +131,7 @@ fn a_removed_site_can_be_restored_until_its_erasure_begins() {
 
 #[test]
 fn edges_learn_of_a_removed_site() {
-    for (removed, expected) in [("a", &["", "!a", "b", "c"][..]), ("b", &["", "!b", "a", "c"])] {
+    for (removed, expected) in [("a", &["", "#a", "b", "c"][..]), ("b", &["", "#b", "a", "c"])] {
         let sites = ["a", "b", "c"].map(|site| record(site, site, Content::Site(v1::AddedSite::default())));
         let records = sites.into_iter().chain([removal(removed)]).collect();
         let settings = Settings::new(v1::OwnerSettings { records, ..v1::OwnerSettings::default() }).unwrap();

@@ -93,6 +93,7 @@ async fn forget(world: &mut World, site: &str) {
     for event in world.events.iter_mut().filter(|event| event.site == site && event.visitor == Some(visitor))
     {
         event.visitor = None;
+        event.dimensions.remove("colour");
         events += 1;
     }
     for dry_run in [true, false] {

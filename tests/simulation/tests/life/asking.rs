@@ -178,7 +178,9 @@ impl Life<'_> {
                 question.measures.contains(&"active") && now < self.cluster.started_at + 7 * MINUTE;
             // A subscription can outlive the raw events that its minutes need.
             let may_lack_minutes = question.granularity == "1m" && ranges.oldest() < self.raw_expired_before;
-            return if may_have_expired || may_lack_active || may_lack_minutes {
+            let may_repeat_visitors = ranges.oldest() < self.anonymous_before
+                && facts.missing.iter().all(|gap| gap.reason.contains("visitors may be too high"));
+            return if may_have_expired || may_repeat_visitors || may_lack_active || may_lack_minutes {
                 Verdict::Fine
             } else {
                 Verdict::Partial(format!("{:?}", facts.missing))

@@ -26,7 +26,7 @@ pub(crate) struct Life<'a> {
     /// Start of the first day that no setting of any node has let expire so far.
     pub(crate) expired_before: i64,
     /// Start of the first day that cannot be in an anonymous month.
-    anonymous_before: i64,
+    pub(crate) anonymous_before: i64,
     /// Days before this time may have lost their raw events.
     pub(crate) raw_expired_before: i64,
     pub(crate) compared_answers: usize,

@@ -73,6 +73,10 @@ impl Model {
             Some((page, fact)) => {
                 self.fact(&value(&counted.event, page), fact, expired_before).map(|fact| vec![fact])
             }
+            // The site's own dimension goes with a forgotten visitor.
+            None if name == "topic" && counted.visitor_gone_at.is_some() => {
+                (counted.visitor_gone_at <= Some(now)).then(|| vec![String::new()])
+            }
             None => Some(self.spellings(&counted.event, name)),
         };
         let mut groups: BTreeMap<RowKey, Group<'_>> = BTreeMap::new();
