@@ -278,10 +278,7 @@ fn reports_warn_about_causes_of_wrong_numbers() {
     let node = Node::start(&OLD);
     let behind_proxy = combined(3, "", "").replace("192.0.2.", "10.0.0.").replace("10.0.0.3", "10.0.0.1");
     let message = stderr(&node.pipe("import", &behind_proxy, "proxied.example", &[]));
-    assert!(
-        message.contains("10.0.0.1 and 10.0.0.2") && message.contains("--client x-forwarded-for"),
-        "{message}"
-    );
+    assert!(message.contains("10.0.0.1 and 10.0.0.2") && message.contains("X-Forwarded-For"), "{message}");
 
     let ancient = combined(2, "", "").replace("2024", "2004") + &line(3, "/", "", "");
     let refused = node.pipe("import", &ancient, "old.example", &[]);

@@ -98,7 +98,7 @@ fn proxy_hint(tally: &Tally) -> Option<String> {
     let proxies: Vec<String> = tally.proxies().map(ToString::to_string).collect();
     let all = if proxies.is_empty() { return None } else { proxies.join(" and ") };
     Some(format!(
-        "hint: all lines come from {all}. If that is a proxy, all its clients count as one visitor: name the header with their address, like --client x-forwarded-for"
+        "hint: all lines come from {all}. If that is a proxy, all its clients count as one visitor: log the header X-Forwarded-For, or name another one with their address, like --client x-real-ip"
     ))
 }
 

@@ -298,3 +298,26 @@ pub fn sentence(applied: &v1::AppliedCorrection) -> String {
         format!("{}: {}", applied.summary, applied.reason)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_stands_for_each_address_once_and_for_no_more_than_the_limit() {
+        let moved = |from, to: &str| v1::MovedAddress {
+            site: String::new(),
+            from,
+            to: to.to_owned(),
+            is_host: to.is_empty(),
+        };
+        let pages = (1..100).map(|page| moved(format!("/{page}"), "/0"));
+        let hosts = (1..100).map(|host| moved(format!("https://{host}.example"), ""));
+        let all = Vec::from_iter(pages.chain(hosts));
+        let moves = Moves::new(&Vec::from_iter(&all));
+        let mut urls = BTreeSet::from_iter((0..100).map(|page| format!("/{page}")));
+        assert_eq!(all_addresses(&urls, &moves).unwrap().len(), MAX_ADDRESSES);
+        urls.insert("https://other.example/".to_owned());
+        assert!(all_addresses(&urls, &moves).unwrap_err().to_string().contains("name fewer"));
+    }
+}

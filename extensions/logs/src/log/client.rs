@@ -26,6 +26,14 @@ impl<'a> Client<'a> {
     }
 }
 
+/// Returns the client of a connection. A proxy in a private network is believed when it names another one in `X-Forwarded-For`.
+pub(super) fn behind_proxy<Text: AsRef<[u8]>>(peer: Text, forwarded: Option<Text>) -> Text {
+    let is_believed = |forwarded: &Text| {
+        is_address(forwarded.as_ref()) && Client::of(peer.as_ref()).private_address().is_some()
+    };
+    forwarded.filter(is_believed).unwrap_or(peer)
+}
+
 /// Returns true if the text is an IP address, with or without a port.
 pub(super) fn is_address(text: &[u8]) -> bool {
     matches!(Client::of(text), Client::Address(_))

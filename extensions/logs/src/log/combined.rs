@@ -3,7 +3,7 @@
 //! Accepts `client ident user [time] "request" status bytes`, then optionally `"referrer" "user agent"` and any further fields. The client
 //! may be preceded by fields that Apache's `vhost_combined` or a log shipper adds. Inside quotes, a backslash escapes the next byte.
 
-use super::client::is_address;
+use super::client::{behind_proxy, is_address};
 use super::hit::{Hit, HttpRequest, status_of};
 use super::time::LineTime;
 use super::{LineFault, ParseOptions};
@@ -153,10 +153,13 @@ fn is_host(word: &[u8]) -> bool {
 pub(super) fn parse<'a>(line: &'a [u8], options: &ParseOptions) -> Result<Hit<'a>, LineFault> {
     let fields = Fields::of(line).ok_or(LineFault::UnmatchedLine)?;
     let ms = parse_common_log_ms(fields.time).ok_or(LineFault::BadTime)?;
-    let forwarded = options.client.as_ref().and_then(|_| forwarded(fields.rest));
+    let client = match forwarded(fields.rest) {
+        Some(forwarded) if options.client.is_some() => forwarded,
+        forwarded => behind_proxy(fields.client, forwarded),
+    };
     Ok(Hit {
         time: LineTime { ms, has_zone: true },
-        client: Cow::Borrowed(forwarded.unwrap_or(fields.client)),
+        client: Cow::Borrowed(client),
         host: Cow::Borrowed(fields.host),
         request: HttpRequest::in_line(Cow::Borrowed(fields.request)),
         referrer: Cow::Borrowed(fields.referrer),

@@ -3,6 +3,7 @@
 //! One table has the variables of nginx, the keys of JSON logs and the columns of W3C logs. To support another name, add a line to the table.
 
 use super::LineFault;
+use super::client::behind_proxy;
 use super::hit::{Hit, HttpRequest, status_of};
 use super::time::LineTime;
 use super::web;
@@ -24,6 +25,8 @@ pub(super) enum Field {
     PeerWithPort,
     /// Address that the server considers the client's. Takes precedence over [`Peer`](Self::Peer).
     Client,
+    /// `X-Forwarded-For`, unless the user has chosen a header. It counts only behind a proxy in a private network.
+    Forwarded,
     /// `GET /page HTTP/1.1`.
     Request,
     /// The same with an absolute URL, whose host is the one that the client asked for.
@@ -162,11 +165,9 @@ pub(super) fn field(name: &str, client: Option<&str>) -> Option<Field> {
     }
     let name = normal(name);
     let bare = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix));
-    if let Some(client) = client {
-        let client = normal(client);
-        if name == client || bare == Some(&client) {
-            return Some(Field::Client);
-        }
+    let header = client.map_or_else(|| "x-forwarded-for".to_owned(), normal);
+    if name == header || bare == Some(&header) {
+        return Some(if client.is_some() { Field::Client } else { Field::Forwarded });
     }
     // nginx's `$request_length` has the bytes that the client sent.
     let of_request = |field: &&Field| !matches!(field, Field::Bytes | Field::Date);
@@ -180,6 +181,7 @@ pub(super) struct RequestFields<'a> {
     date: Option<Cow<'a, [u8]>>,
     peer: Option<Cow<'a, [u8]>>,
     client: Option<Cow<'a, [u8]>>,
+    forwarded: Option<Cow<'a, [u8]>>,
     host: Option<Cow<'a, [u8]>>,
     server_name: Option<Cow<'a, [u8]>>,
     request: Option<Cow<'a, [u8]>>,
@@ -219,6 +221,7 @@ impl<'a> RequestFields<'a> {
             Field::Peer => self.peer = Some(value),
             Field::PeerWithPort => self.peer = Some(without_port(value)),
             Field::Client => self.client = Some(value),
+            Field::Forwarded => self.forwarded = Some(value),
             Field::Host => self.host = Some(value),
             Field::ServerName => self.server_name = Some(value),
             Field::Request => self.request = Some(value),
@@ -274,7 +277,7 @@ impl<'a> RequestFields<'a> {
         let absent = Cow::Borrowed(&b"-"[..]);
         Ok(Hit {
             time: LineTime::parse(&time).ok_or(LineFault::BadTime)?,
-            client: self.client.or(self.peer).unwrap_or_else(|| absent.clone()),
+            client: behind_proxy(self.client.or(self.peer).unwrap_or_else(|| absent.clone()), self.forwarded),
             host: host_of_target.or(self.host).or(self.server_name).unwrap_or_default(),
             request,
             referrer: self.referrer.unwrap_or_else(|| absent.clone()),

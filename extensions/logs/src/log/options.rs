@@ -69,7 +69,7 @@ pub struct ParseOptions {
     /// If kept, `/list?page=2` is a page of its own, and so is every value of a tracking parameter. If dropped, all of them are `/list`.
     /// Campaign parameters become dimensions either way.
     pub keep_query: bool,
-    /// Header with the client's address, such as `x-forwarded-for`. Without it, the address of the connection counts.
+    /// Header with the client's address, such as `x-forwarded-for`. Without it, that header counts for connections from private networks.
     pub client: Option<String>,
     /// Format as the server's configuration defines it. Takes precedence over `format`. Only [`LineParser`](super::LineParser) reads it.
     pub definition: Option<String>,

@@ -274,6 +274,26 @@ fn a_phone_that_changes_its_address_at_home_is_one_visitor() {
 }
 
 #[test]
+fn a_forwarded_address_counts_by_default_only_behind_a_private_proxy() {
+    for (peer, client) in [("10.0.0.1", "198.51.100.3"), ("192.0.2.9", "192.0.2.9")] {
+        let main = format!(
+            r#"{peer} - - [05/Jan/2027:12:00:00 +0000] "GET / HTTP/1.1" 200 1 "-" "{AGENT}" "198.51.100.3""#
+        );
+        let json = format!(
+            r#"{{"time":"2027-01-05T12:00:00Z","uri":"/","remote_addr":"{peer}","http_user_agent":"{AGENT}","http_x_forwarded_for":"198.51.100.3"}}"#
+        );
+        for (format, line) in [(LogFormat::Combined, main), (LogFormat::Json, json)] {
+            let event = parse_line(line.as_bytes(), &ParseOptions { format, ..options() }).unwrap().unwrap();
+            assert_eq!(
+                event.visitor_hash,
+                xxhash_rust::xxh3::xxh3_64(format!("{client}\0{AGENT}").as_bytes()),
+                "{line}"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_forwarded_address_is_the_client_if_asked_for() {
     let options = ParseOptions { client: Some("x-forwarded-for".to_owned()), ..options() };
     let line = line("GET / HTTP/1.1", "-", r#" "198.51.100.3, 10.0.0.1""#);
