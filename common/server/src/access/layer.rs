@@ -52,7 +52,7 @@ impl Access {
     /// No access control: every caller is permitted.
     pub const OPEN: Self = Self { guard: None, is_local: false };
 
-    /// For a port on loopback without tokens: every caller on this machine is permitted, but nobody behind a proxy.
+    /// For a port on loopback without tokens: every caller on this machine is permitted, unless it comes through a proxy.
     pub const LOCAL: Self = Self { guard: None, is_local: true };
 
     /// Requires a token of `keyring`. Members are recognised by TLS or by `secret`.

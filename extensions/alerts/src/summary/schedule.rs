@@ -1,6 +1,6 @@
 //! Sends each summary once to each receiver, across restarts and changes of the member that is on duty.
 //!
-//! The store has what each receiver got. So a summary that became due while nobody ran is sent later, and only to those who lack it.
+//! The store has what each receiver got. So a summary that became due during a stop is sent later, and only to those who lack it.
 
 use super::{Occasion, Summary};
 use crate::config::AlertConfig;

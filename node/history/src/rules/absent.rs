@@ -41,7 +41,7 @@ pub async fn kept_so_far(store: &Store, history: &History) -> Result<StoreRules,
     }
 }
 
-/// If data had outlived a default on the store's last day, somebody has chosen a longer period. Its length is unknown, so it has no end.
+/// If data had outlived a default on the store's last day, an operator has chosen a longer period. Its length is unknown, so it has no end.
 fn apparent_retention(history: &History) -> Retention {
     let defaults = StoreRules::default();
     let Some(last) = history.all_days().map(|day| day.start()).max() else { return defaults.retention };

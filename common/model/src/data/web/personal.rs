@@ -1,4 +1,4 @@
-//! Masks the mail addresses and secrets that links from mails carry, so that nobody reads them in a list of pages.
+//! Masks the mail addresses and secrets that links from mails carry, so that no list of pages shows them.
 //!
 //! Invariant: a masked text is its own result, and is no longer than the original.
 
