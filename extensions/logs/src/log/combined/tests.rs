@@ -282,7 +282,7 @@ fn a_forwarded_address_counts_by_default_only_behind_a_private_proxy() {
         let json = format!(
             r#"{{"time":"2027-01-05T12:00:00Z","uri":"/","remote_addr":"{peer}","http_user_agent":"{AGENT}","http_x_forwarded_for":"198.51.100.3"}}"#
         );
-        for (format, line) in [(LogFormat::Combined, main), (LogFormat::Json, json)] {
+        for (format, line) in [(LogFormat::Combined, main), (LogFormat::Auto, json)] {
             let event = parse_line(line.as_bytes(), &ParseOptions { format, ..options() }).unwrap().unwrap();
             assert_eq!(
                 event.visitor_hash,
