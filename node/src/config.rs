@@ -187,6 +187,11 @@ impl NodeConfig {
         Self { id, listen, data, ..Self::default() }
     }
 
+    /// Returns the parameters that stay in the URLs of rows. Unlike the events of an edge, these have no canonical link.
+    pub(crate) fn row_params(&self) -> KeepParams {
+        self.keep_params.clone().with_page_ids()
+    }
+
     /// Returns the location of history.
     pub fn store_location(&self) -> StoreLocation {
         self.store.clone().unwrap_or_else(|| StoreLocation::Folder(self.data.join("history")))

@@ -2,7 +2,6 @@
 //!
 //! A referrer comes without its canonical link. So the edge remembers the addresses whose link has told something else than the address alone.
 
-use super::checkout;
 use crate::post::PostedEvent;
 use parking_lot::Mutex;
 use std::borrow::Cow;
@@ -20,22 +19,7 @@ impl PostedEvent<'_> {
     /// Returns the address of the event with only the parameters that name its page.
     pub(super) fn page_address(&self) -> Cow<'_, str> {
         let page = self.url.split(['?', '#']).next().unwrap_or_default();
-        parameters(&self.url, &self.canonical).add_to(page.into())
-    }
-}
-
-/// Returns the parameters that name a page. `link` is its canonical link, or empty.
-fn parameters(address: &str, link: &str) -> PageParameters {
-    let named = match link {
-        "" if !address.contains('?') => return PageParameters::NONE,
-        "" => PageParameters::from_address(address),
-        link => PageParameters::from_link(link),
-    };
-    // There an id names an order or a person, and a goal must match the page of each order.
-    if named != PageParameters::NONE && checkout::is_in_address(address) {
-        PageParameters::NONE
-    } else {
-        named
+        PageParameters::new(&self.url, &self.canonical).add_to(page.into())
     }
 }
 
@@ -49,11 +33,11 @@ pub(crate) struct RecentAddresses {
 impl RecentAddresses {
     /// Returns the parameters that name the page of an event, and remembers them for the links on that page.
     pub(crate) fn for_page(&self, event: &PostedEvent<'_>, site: &str) -> PageParameters {
-        let named = parameters(&event.url, &event.canonical);
+        let named = PageParameters::new(&event.url, &event.canonical);
         if !event.canonical.is_empty()
             && let Some(key) = self.key(&event.url, site)
         {
-            let is_obvious = named == parameters(&event.url, "");
+            let is_obvious = named == PageParameters::new(&event.url, "");
             let mut recent = self.parameters.lock();
             if is_obvious {
                 recent.remove(&key);
@@ -70,7 +54,7 @@ impl RecentAddresses {
     /// Returns the parameters that name the page of a referrer.
     pub(crate) fn for_referrer(&self, referrer: &str, site: &str) -> PageParameters {
         let remembered = self.key(referrer, site).and_then(|key| self.parameters.lock().get(&key).cloned());
-        remembered.unwrap_or_else(|| parameters(referrer, ""))
+        remembered.unwrap_or_else(|| PageParameters::new(referrer, ""))
     }
 
     /// Returns `None` for an address without parameters.

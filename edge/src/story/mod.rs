@@ -7,7 +7,6 @@
 mod address;
 mod byline;
 mod cache;
-mod checkout;
 mod dates;
 mod markup;
 mod things;
@@ -20,7 +19,7 @@ use std::sync::Arc;
 use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::events::json;
 use tidemark_model::data::web::story::headline::SiteNames;
-use tidemark_model::data::web::story::text;
+use tidemark_model::data::web::story::{checkout, is_among, text};
 
 /// Markup of an event that has the same as the last event with markup in its post.
 const SAME_MARKUP: &str = r#""same""#;
@@ -146,11 +145,6 @@ impl Story {
         ];
         all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.as_str()))
     }
-}
-
-/// Returns true if a list with spaces between its words has this one.
-fn is_among(words: &str, word: &str) -> bool {
-    words.split(' ').any(|each| each == word)
 }
 
 #[cfg(test)]

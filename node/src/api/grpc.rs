@@ -73,6 +73,8 @@ pub(crate) struct Inner {
     pub(crate) import_times: TimeRules,
     pub(crate) keep_days: Duration,
     pub(crate) keep_params: KeepParams,
+    /// Those that stay in the URLs of rows.
+    pub(crate) row_params: KeepParams,
     /// Without those that owners have set.
     pub(crate) calendars: SiteCalendars,
     pub(crate) acceptance: Arc<Acceptance>,

@@ -46,7 +46,7 @@ pub(crate) struct Acceptance {
 impl Acceptance {
     /// Reads the rules that the node knew when it stopped, and records the present ones. `was_used`: a node has run in the folder. Blocks.
     pub(crate) fn open(config: &NodeConfig, was_used: bool, now: EventTime) -> Self {
-        let own = AcceptanceRules { times: config.times, keep_params: config.keep_params.lines() };
+        let own = AcceptanceRules { times: config.times, keep_params: config.row_params().lines() };
         let stored = read(&config.data).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, file = FILE, "cannot read a file of the data folder");

@@ -189,6 +189,7 @@ impl RunningParts {
             recovered: Arc::clone(&self.recovered),
             rules: resources.rules.clone(),
             keep_params: config.keep_params.clone(),
+            row_params: config.row_params(),
             import_times: imported_days::time_rules(config),
             keep_days: config.retention.or_default().days,
             acceptance: storage.acceptance,

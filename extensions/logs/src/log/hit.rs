@@ -86,14 +86,18 @@ impl<'a> Hit<'a> {
         } else {
             request.purpose_with_prefetch(&agent, self.is_prefetch)
         };
+        let parameters = query.map_or(PageParameters::NONE, |_| page_parameters(&target));
         // The previous page of an error has the dead link.
         let previous_url = matches!(purpose, enrich::PAGE | enrich::ERROR)
-            .then(|| previous_url(&self.referrer, page, options));
+            .then(|| previous_url(&self.referrer, page, &parameters, options));
         let kept = if options.keep_query { target.len() } else { page.len() };
         let client = Client::of(&self.client);
         let visitor = cache.visitor(client, &self.agent, options);
         let private_client = client.private_address();
         let url = rooted(match target {
+            _ if !options.keep_query && parameters != PageParameters::NONE => {
+                Cow::Owned(parameters.add_to(String::from_utf8_lossy(page)).into_owned().into_bytes())
+            }
             Cow::Borrowed(target) => Cow::Borrowed(&target[..kept]),
             Cow::Owned(mut target) => {
                 target.truncate(kept);
@@ -123,11 +127,20 @@ impl<'a> Hit<'a> {
     }
 }
 
-/// Returns the page of the site whose link led to `page`, without its query.
-fn previous_url(referrer: &[u8], page: &[u8], options: &ParseOptions) -> Option<String> {
-    let no_parameters = KeepParams::default();
-    let page = canonical::url(&options.site, std::str::from_utf8(page).ok()?, &no_parameters).ok()?;
-    enrich::previous_url(referrer, &page.url, &options.site, &no_parameters, &PageParameters::NONE)
+fn page_parameters(address: &[u8]) -> PageParameters {
+    str::from_utf8(address).map_or(PageParameters::NONE, |address| PageParameters::new(address, ""))
+}
+
+/// Returns the page of the site whose link led to `page`. Of its query, only the parameters that name it stay.
+fn previous_url(
+    referrer: &[u8],
+    page: &[u8],
+    parameters: &PageParameters,
+    options: &ParseOptions,
+) -> Option<String> {
+    let keep = KeepParams::default();
+    let page = parameters.add_to(canonical::url(&options.site, str::from_utf8(page).ok()?, &keep).ok()?.url);
+    enrich::previous_url(referrer, &page, &options.site, &keep, &page_parameters(referrer))
 }
 
 /// Returns the status of a request from the field of a log. Requests without an answer have that of nginx.

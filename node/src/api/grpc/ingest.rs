@@ -111,7 +111,7 @@ impl Inner {
         };
         let rules = SplitRules {
             schema: Some(&self.rules.schema),
-            keep_params: &self.keep_params,
+            keep_params: &self.row_params,
             times: if imported_days::is_import(&batch) { self.import_times } else { self.rules.times },
             shards: self.rules.shards,
         };

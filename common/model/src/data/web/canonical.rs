@@ -2,8 +2,8 @@
 //!
 //! A URL of the site itself, with or without `www.`, is reduced to its path (`/a`). A URL of another host stays complete
 //! (`https://cdn.example.net/a`). Paths have one spelling, without dot segments and session ids. The fragment and the user information
-//! are removed. So is the query, except for the parameters that the configuration names, in their original order. Edges add those
-//! that name the page ([`PageParameters`]). Mail addresses and secrets are [masked](masked_address).
+//! are removed. So is the query, except for the parameters that the configuration names, in their original order. Edges and nodes
+//! add those that name the page ([`PageParameters`]). Mail addresses and secrets are [masked](masked_address).
 //!
 //! The shard of an event follows from its URL, and a batch that is sent again must have the same blocks. So a change of these rules makes a
 //! repeated batch of rows count twice. Stored events keep their names, and queries find them through `stored_names`.
@@ -33,10 +33,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1::Reason;
 use url::{ParseError, Url, form_urlencoded};
 
+/// URL of events that have no page.
+pub const NO_PAGE: &str = "/(no-page)";
 /// Longest canonical URL, in bytes.
 pub const MAX_URL_BYTES: usize = 2048;
 /// Longest URL as sent, in bytes. Links of advertisements have long parameters, which are removed.
 pub const MAX_RAW_URL_BYTES: usize = 16 * 1024;
+
+/// Stands among the kept parameters for the ids that [name a page](PageParameters) without a canonical link.
+const PAGE_IDS: &str = "(page ids)";
 
 /// Meaning of the query parameters of URLs: those that stay, by site, and the sources that `utm_source` can name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -70,6 +75,13 @@ impl KeepParams {
     pub fn all() -> Self {
         let by_site = BTreeMap::from([("*".to_owned(), BTreeSet::from(["*".to_owned()]))]);
         Self { by_site, ..Self::default() }
+    }
+
+    /// Also keeps well-known ids of pages, like `p` in `/?p=17`. This is for events that come without a canonical link.
+    #[must_use]
+    pub fn with_page_ids(mut self) -> Self {
+        self.by_site.entry("*".to_owned()).or_default().insert(PAGE_IDS.to_owned());
+        self
     }
 
     /// Returns the lines that [`parse`](Self::parse) reads, sorted.
@@ -184,7 +196,11 @@ fn parsed_url(site: &str, raw: &str, keep: &KeepParams) -> Result<CanonicalUrl<'
             separator = '&';
         }
     }
-    CanonicalUrl::with_tags(masked_address(canonical.into()).into_owned(), tags, &keep.sources)
+    let mut canonical = masked_address(canonical.into());
+    if parsed.query().is_some() && keep.by_site.get("*").is_some_and(|kept| kept.contains(PAGE_IDS)) {
+        canonical = PageParameters::new(raw, "").add_to(canonical);
+    }
+    CanonicalUrl::with_tags(canonical.into_owned(), tags, &keep.sources)
 }
 
 /// Returns true if a block can hold this URL.

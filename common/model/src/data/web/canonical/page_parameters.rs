@@ -7,6 +7,7 @@ use super::spelling::{parameters, without_html};
 use super::{fits_block, session};
 use crate::data::web::enrich::LinkTags;
 use crate::data::web::personal::has_random_run;
+use crate::data::web::story::checkout;
 use std::borrow::Cow;
 use url::form_urlencoded;
 
@@ -44,8 +45,18 @@ impl PageParameters {
     /// No parameters.
     pub const NONE: Self = Self(Vec::new());
 
-    /// Returns the parameters of a page by its canonical link.
-    pub fn from_link(link: &str) -> Self {
+    /// Returns the parameters that name a page. `link` is its canonical link, or empty.
+    pub fn new(address: &str, link: &str) -> Self {
+        let named = match link {
+            "" if !address.contains('?') => return Self::NONE,
+            "" => Self::from_address(address),
+            link => Self::from_link(link),
+        };
+        // There an id names an order or a person, and a goal must match the page of each order.
+        if named != Self::NONE && checkout::is_in_address(address) { Self::NONE } else { named }
+    }
+
+    fn from_link(link: &str) -> Self {
         let (path, mut all) = split(link);
         // A page is the same with the tags of a campaign. But beside those of a mail stand the ids of its recipient, under any name.
         let mut tags = LinkTags::default();
@@ -65,7 +76,7 @@ impl PageParameters {
     }
 
     /// Returns the parameters of a page whose canonical link is not known: the numbers that a folder or a script gets under a well-known name.
-    pub fn from_address(address: &str) -> Self {
+    fn from_address(address: &str) -> Self {
         let (path, all) = split(address);
         let is_script = path.rsplit_once('.').is_some_and(|(_, ending)| is_among(SCRIPTS, ending));
         let names = if is_script || matches!(path, "" | "/") {

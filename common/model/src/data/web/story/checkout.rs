@@ -2,8 +2,8 @@
 //!
 //! A theme may wrap any page in an `article`, and a plug-in may date it. As a story, a checkout would take the credit for every sale.
 
+use super::headline::path;
 use super::is_among;
-use tidemark_model::data::web::story::headline::path;
 
 /// Names of such pages, and of the terms that a buyer reads on the way, in English, German, French, Spanish, Italian, Portuguese and Dutch.
 const STEPS: &str = "\
@@ -22,7 +22,7 @@ const FILLERS: &str = "\
 const SURE_PARTS: [&str; 5] = ["//checkout.", "/account/", "/cart/", "/checkout/", "/subscribe/"];
 
 /// Returns true if a subdomain or a folder of an address has such a name.
-pub(super) fn is_in_address(url: &str) -> bool {
+pub fn is_in_address(url: &str) -> bool {
     let address = url.split(['?', '#']).next().unwrap_or(url);
     let host = address.split_once("//").and_then(|(_, rest)| rest.split('/').next()).unwrap_or_default();
     let subdomain = host.split_once('.').filter(|(_, domain)| domain.contains('.'));
@@ -35,7 +35,7 @@ pub(super) fn is_in_address(url: &str) -> bool {
 }
 
 /// Returns true for `Thank you for your order` and `step-2-payment`, but not for `Nurses want more pay`.
-pub(super) fn is_name(text: &str) -> bool {
+pub fn is_name(text: &str) -> bool {
     let text = text.to_lowercase();
     let words = text.split(|letter: char| !letter.is_alphabetic());
     let mut words = words.filter(|word| !word.is_empty() && !is_among(FILLERS, word)).peekable();
