@@ -1,10 +1,12 @@
 //! States of imported access logs, so that each user and machine knows the lines that another one has sent.
 //!
-//! `logs/<hash of the site>/<name>.<progress>` has a state, which only importers read. `log-keys/<hash of the site>` has their key for visitors.
+//! `logs/<hash of the site>/<name>.<progress>` has a state, which only importers read. Creating it claims the lines that it adds.
+//! `logs/<hash of the site>/erased` has the time of the site's last erasure. `log-keys/<hash of the site>` has their key for visitors.
 //! Backups leave the keys out, because a key and a hash together let a reader's address be guessed.
 
 use crate::store::{CreateOutcome, Store, StoreError};
 use std::collections::BTreeMap;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -23,6 +25,10 @@ fn state_path(site: &str, name: &str, progress: u64) -> String {
     format!("{}/{name}.{progress}", site_path(FOLDER, site))
 }
 
+fn erasure_path(site: &str) -> String {
+    format!("{}/erased", site_path(FOLDER, site))
+}
+
 /// Returns true for a name that is safe within a path.
 pub fn is_name(name: &str) -> bool {
     (1..=64).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
@@ -39,18 +45,36 @@ async fn list(store: &Store, site: &str) -> Result<Vec<(String, u64)>, StoreErro
     Ok(states)
 }
 
-/// Stores a state, and deletes the earlier ones of its log.
+/// Stores a state, and deletes the earlier ones of its log. Returns the state of another importer that was first, or is further.
 ///
 /// # Errors
 /// See [`StoreError`]. Retries are idempotent.
-pub async fn write(store: &Store, site: &str, log: v1::LogState) -> Result<(), StoreError> {
-    store.put(&state_path(site, &log.name, log.progress), log.state).await?;
-    for (name, progress) in list(store, site).await? {
-        if name == log.name && progress < log.progress {
-            store.delete(&state_path(site, &name, progress)).await?;
+pub async fn write(store: &Store, site: &str, log: v1::LogState) -> Result<Option<v1::LogState>, StoreError> {
+    let outcome = store.create(&state_path(site, &log.name, log.progress), log.state.clone()).await?;
+    // The path is also free after a later state has deleted it. That one is in the list.
+    for (name, progress) in list(store, site).await?.into_iter().rev().filter(|(name, _)| *name == log.name) {
+        let path = state_path(site, &name, progress);
+        if progress > log.progress {
+            return Ok(Some(v1::LogState { name, progress, state: store.get(&path).await? }));
+        } else if progress < log.progress {
+            store.delete(&path).await?;
         }
     }
-    Ok(())
+    Ok(match outcome {
+        CreateOutcome::Taken(state) if state != log.state => Some(v1::LogState { state, ..log }),
+        _ => None,
+    })
+}
+
+/// Returns the time of the site's last erasure in milliseconds since the Unix epoch, or 0.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn erased_ms(store: &Store, site: &str) -> Result<i64, StoreError> {
+    match store.get(&erasure_path(site)).await {
+        Err(error) if error.is_not_found() => Ok(0),
+        bytes => Ok(String::from_utf8_lossy(&bytes?).parse().unwrap_or(0)),
+    }
 }
 
 /// Compares the states of an importer with those of the store.
@@ -87,11 +111,12 @@ pub async fn agree_on_key(store: &Store, site: &str, proposal: String) -> Result
     })
 }
 
-/// Deletes the states and the key of a site.
+/// Deletes the states and the key of an erased site. The time tells importers to forget their own states.
 ///
 /// # Errors
 /// See [`StoreError`].
-pub async fn delete_all(store: &Store, site: &str) -> Result<(), StoreError> {
+pub async fn erase(store: &Store, site: &str, now: EventTime) -> Result<(), StoreError> {
+    store.put(&erasure_path(site), now.as_unix_ms().to_string().into()).await?;
     for (name, progress) in list(store, site).await? {
         store.delete(&state_path(site, &name, progress)).await?;
     }

@@ -177,7 +177,7 @@ async fn erase_due(node: &TaskContext, context: &JobContext) -> Result<(), Box<d
         site_records::delete_all::<v1::Note>(store, &site).await?;
         site_records::delete_all::<v1::Goal>(store, &site).await?;
         site_records::delete_all::<v1::SharedLink>(store, &site).await?;
-        imported_logs::delete_all(store, &site).await?;
+        imported_logs::erase(store, &site, now).await?;
         settings::change(store, node.history.new_attempt(), |version| {
             change::end_erasure(version, &site, now)
         })

@@ -4,14 +4,15 @@
 use crate::forms::support::{clock, relax_timeouts, restart};
 use serde_json::{Value, json};
 use std::fs;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tidemark_client::Dialer;
-use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import, share_states};
+use tidemark_history::imported_logs;
+use tidemark_logs::import::{ImportOptions, ImportReport, StoreEra, find_own_host, import, share_states};
 use tidemark_logs::log::{LogFormat, ParseOptions};
-use tidemark_model::data::blocks::block::ProducerId;
+use tidemark_logs::replay::Progress;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::traffic::history_support::{DAY, advance};
@@ -21,7 +22,6 @@ const SITE: &str = "a.example";
 const HOUR: Duration = Duration::from_secs(3_600);
 /// One more than a chunk has.
 const MANY: usize = 65_537;
-static NEXT_PRODUCER: AtomicU64 = AtomicU64::new(1);
 
 fn line(host: &str, target: &str, time: EventTime) -> String {
     let agent = "Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0";
@@ -68,12 +68,12 @@ impl World {
             again: false,
             accepted_since: None,
             skip_older: false,
-            producer: || {
-                Ok(ProducerId::from_u128(
-                    u128::MAX / 2 + u128::from(NEXT_PRODUCER.fetch_add(2, Ordering::Relaxed)),
-                ))
-            },
+            era: StoreEra::default(),
         }
+    }
+
+    fn options_on(&self, machine: &str) -> ImportOptions {
+        ImportOptions { known: self.folder.path().join(machine).join(SITE), ..self.options() }
     }
 
     async fn import(&self, text: &str) -> ImportReport {
@@ -96,8 +96,8 @@ impl World {
 
     /// Imports a copy of the log as the command does on a machine that has never seen it. Returns the key for visitors.
     async fn import_on(&self, machine: &str, text: &str) -> String {
-        let options = ImportOptions { known: self.folder.path().join(machine).join(SITE), ..self.options() };
-        let key = share_states(&options, Some(machine)).await.unwrap();
+        let mut options = self.options_on(machine);
+        let key = share_states(&mut options, Some(machine)).await.unwrap();
         fs::write(&self.log, text).unwrap();
         import(&options, &self.log, &*self.clock, |_| {}).await.unwrap();
         key
@@ -226,4 +226,77 @@ async fn another_machine_completes_an_import_that_was_killed() {
     // The first machine sends its chunk after all.
     world.import(&world.pages(100)).await;
     assert_eq!(world.count("views").await, 105);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn machines_that_import_copies_of_a_log_at_once_count_each_line_once() {
+    let world = World::start().await;
+    for longest in [100, 200] {
+        let mut machines = Vec::new();
+        for (machine, lines) in [("ann", longest - 30), ("job", longest), ("new", longest - 10)] {
+            let mut options = world.options_on(machine);
+            share_states(&mut options, None).await.unwrap();
+            let copy = world.folder.path().join(format!("{machine}.log"));
+            fs::write(&copy, world.pages(lines)).unwrap();
+            machines.push((options, copy));
+        }
+        let imports = machines.iter().map(|(options, copy)| import(options, copy, &*world.clock, |_| {}));
+        futures::future::try_join_all(imports).await.unwrap();
+        assert_eq!(world.count("views").await, longest);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_machine_that_followed_a_log_continues_it_after_a_crash() {
+    let world = World::start().await;
+    let pipe = world.folder.path().join("pipe");
+    assert!(std::process::Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let mut writer = fs::OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
+    writer.write_all(world.pages(10).as_bytes()).unwrap();
+    let has_sent_twice = Notify::new();
+    let mut further = Some(world.pages(20).split_off(world.pages(10).len()));
+    let write_on = |progress: Progress| match further.take_if(|_| progress.lines == 10) {
+        Some(lines) => writer.write_all(lines.as_bytes()).unwrap(),
+        None if progress.lines == 20 => has_sent_twice.notify_one(),
+        None => {}
+    };
+    let follower = world.options_on("ann");
+    tokio::select! {
+        biased;
+        () = has_sent_twice.notified() => {}
+        outcome = import(&follower, &pipe, &*world.clock, write_on) => panic!("not interrupted: {outcome:?}"),
+    }
+
+    fs::write(&world.log, world.pages(30)).unwrap();
+    let mut other = world.options_on("job");
+    share_states(&mut other, None).await.unwrap();
+    let refusal = import(&other, &world.log, &*world.clock, |_| {}).await.unwrap_err();
+    assert!(refusal.to_string().contains("follows this log"), "{refusal}");
+    for (machine, lines) in [("ann", 30), ("job", 40)] {
+        world.import_on(machine, &world.pages(lines)).await;
+        assert_eq!(world.count("views").await, lines);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pages_that_an_id_names_stay_apart_in_logs_and_posts() {
+    let world = World::start().await;
+    let targets = ["/?p=17&ref=home", "/?p=18", "/?s=ferry", "/checkout/order.php?id=7"];
+    world.import(&targets.map(|target| line("", target, world.time)).concat()).await;
+    let events = targets.map(|url| json!({"site": SITE, "url": url}));
+    assert_eq!(world.cluster.http.post("/v1/events", json!(events).to_string()).await.0, 200);
+    let pages = world.cluster.http.rows(json!({"site": SITE, "from": "-10d", "groupBy": ["url"]})).await;
+    assert_eq!(json!(pages), json!([["/", 2], ["/?p=17", 2], ["/?p=18", 2], ["/checkout/order.php", 2]]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_the_erasure_of_its_site_a_log_is_new() {
+    let world = World::start().await;
+    world.import_on("ann", &world.pages(100)).await;
+    // The events stay here, so their identities would stop lines that came under the same ones.
+    imported_logs::erase(&world.cluster.history(), SITE, world.clock.now()).await.unwrap();
+    for machine in ["ann", "job"] {
+        world.import_on(machine, &world.pages(100)).await;
+        assert_eq!(world.count("views").await, 200, "{machine}");
+    }
 }

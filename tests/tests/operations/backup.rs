@@ -143,6 +143,35 @@ async fn a_node_goes_back_to_yesterday_and_forward_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
+    let setup = Setup::new();
+    let time = jiff::Timestamp::from_millisecond(SystemClock.now().minus(DAY * 3 / 2).as_unix_ms()).unwrap();
+    let time = time.strftime("%d/%b/%Y:%H:%M:%S +0000");
+    let line = format!("192.0.2.1 - - [{time}] \"GET / HTTP/1.1\" 200 512\n");
+    let import = async |node: &Process, lines: usize| {
+        std::fs::write(setup.path("access.log"), line.repeat(lines)).unwrap();
+        let command =
+            format!("import access.log --site example.com --state state --node {}", node.address(READY_NODE));
+        setup.run(&command).await.unwrap();
+    };
+    let (node, _) = setup.start(&[]).await;
+    import(&node, 100).await;
+    setup.until_stored("data/history", 101).await;
+    setup.run("backup --config node.toml --to backups").await.unwrap();
+    import(&node, 150).await;
+    node.kill().await;
+
+    setup.run("restore --from backups --store restored").await.unwrap();
+    let (node, http) =
+        setup.start(&["--store", &setup.path("restored"), "--data", &setup.path("empty")]).await;
+    assert_eq!(views(&http).await, 100);
+    for lines in [150, 160, 160] {
+        import(&node, lines).await;
+        assert_eq!(views(&http).await, lines);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_moves_to_s3_under_a_running_node_and_status_shows_its_size() {
     let setup = Setup::new();
     let days_ago = |days| SystemClock.now().minus(days * DAY);

@@ -6,7 +6,6 @@ use super::{
 };
 use crate::failure::UsageError;
 use crate::output;
-use crate::process::random;
 use anyhow::Context as _;
 use clap::Args;
 use std::path::Path;
@@ -14,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Dialer, open};
 use tidemark_logs::import::{
-    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import, share_states,
+    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, StoreEra, TooOld, find_own_host, import,
+    share_states,
 };
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::web::visitor::salt_of_key;
@@ -72,12 +72,13 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         again: command.again,
         accepted_since: Some(EventTime::from_unix_ms(placement.accepted_since_ms)),
         skip_older: command.skip_old,
-        producer: random::producer_id,
+        era: StoreEra::default(),
     };
     // A given key stays on this machine.
     let own_key = logs.visitor_key.is_none().then(|| state::own_key(logs)).transpose()?;
-    let site_key =
-        share_states(&options, own_key.as_deref()).await.map_err(|error| name_remedy(error, &options.to))?;
+    let site_key = share_states(&mut options, own_key.as_deref())
+        .await
+        .map_err(|error| name_remedy(error, &options.to))?;
     options.lines.salt = Some(salt_of_key(logs.visitor_key.as_ref().unwrap_or(&site_key)));
     if logs.files.len() > 1 {
         find_own_host(&options, &logs.files)?;

@@ -5,25 +5,32 @@
 //! only its further lines are new.
 
 use super::batches::ChunkBatches;
+use super::shared::StoreEra;
 use crate::reader::LogReader;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::io::Write as _;
+use std::ops::Range;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::is_same_site;
 use tidemark_proto::v1;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_128_with_seed};
+use xxhash_rust::xxh3::{Xxh3, xxh3_64, xxh3_64_with_seed, xxh3_128_with_seed};
 
 const FORMAT: u32 = 1;
 /// Number of first lines that have a hash each; also the distance between later hashes.
 const DENSE_LINES: u64 = 1_024;
 /// Two logs with this many first lines in common are one log that was changed. Fewer can be the headers of different ones.
 const SAME_LOG_FROM: u64 = 100;
+
+/// Latest chunks that can be sent again after a restore: six weeks of hourly imports.
+const MAX_CHUNKS: usize = 1_024;
+/// Allows for a clock that differs from that of the backup, and for a chunk that took long to send.
+const RESTORE_MARGIN_MS: i64 = 3_600_000;
 
 /// Empty file beside the states of logs: one of them had lines of the site's host.
 const OWN_HOST: &str = "own-host";
@@ -95,6 +102,19 @@ pub(super) struct Pending {
     /// Checksum of the file with their events. Without that file, the import is refused, because its lines could count twice.
     #[serde(default)]
     events_checksum: u64,
+    /// End of the lines, if the log has further known ones.
+    #[serde(default)]
+    end: Option<u64>,
+    /// The import follows a live log, and does not claim its next chunks.
+    #[serde(default)]
+    is_followed: bool,
+}
+
+/// Lines that were sent under one identity.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct SentChunk {
+    lines: Range<u64>,
+    sealed_at_ms: i64,
 }
 
 /// Persisted state of an imported log.
@@ -116,6 +136,18 @@ pub(super) struct KnownLog {
     /// Hashes of the log's beginnings.
     hashes: Vec<u64>,
     pub(super) pending: Option<Pending>,
+    /// Latest chunks, oldest first.
+    #[serde(default)]
+    chunks: Vec<SentChunk>,
+    /// Number of times that counted lines were taken back.
+    #[serde(default)]
+    rewinds: u16,
+    /// The state allows for the erasures and restores up to these.
+    #[serde(default)]
+    era: StoreEra,
+    /// Only the machine that follows the log knows how many lines it has sent.
+    #[serde(default)]
+    pub(super) is_followed_elsewhere: bool,
     /// Length that the last known line had when it was imported, if it has grown since.
     #[serde(skip)]
     pub(super) half_line: Option<usize>,
@@ -124,17 +156,17 @@ pub(super) struct KnownLog {
 }
 
 impl KnownLog {
-    /// Returns the name of its state, here and in the cluster: the hash of its first line, and a random number.
+    /// Returns the name of its state, here and in the cluster: the hash of its first line, and a number.
     pub(super) fn name(&self) -> String {
         self.file.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// Returns a number that grows with each change.
-    pub(super) const fn progress(&self) -> u64 {
-        self.lines.saturating_add(self.extent)
+    /// Returns a number that grows with each change. Two machines that send chunks from the same line have the same one.
+    pub(super) fn progress(&self) -> u64 {
+        (u64::from(self.rewinds) << 48) | (self.lines << 1) | u64::from(self.lines < self.extent)
     }
 
-    /// Names the log after its file, unless it has a title. A part of the random number tells it from the others that had this name.
+    /// Names the log after its file, unless it has a title. A part of its number tells it from the others that had this name.
     pub(super) fn entitle(&mut self, file_name: &str, now: EventTime) {
         if self.title.is_empty() {
             self.entitled_ms = now.as_unix_ms();
@@ -145,13 +177,37 @@ impl KnownLog {
 
     /// Returns the state for other machines. It has only the extent of the pending lines.
     pub(super) fn to_shared(&self) -> v1::LogState {
-        let state = serde_json::to_vec(&Self { pending: None, ..self.clone() }).unwrap_or_default();
-        v1::LogState { name: self.name(), progress: self.progress(), state: state.into() }
+        let is_followed = self.pending.as_ref().is_some_and(|pending| pending.is_followed);
+        let is_followed_elsewhere = self.is_followed_elsewhere || is_followed;
+        let state = serde_json::to_vec(&Self { pending: None, is_followed_elsewhere, ..self.clone() });
+        v1::LogState { name: self.name(), progress: self.progress(), state: state.unwrap_or_default().into() }
     }
 
-    /// Returns the end of the lines that another machine has begun to send, while there are some.
-    pub(super) fn foreign_end(&self) -> Option<u64> {
-        (self.pending.is_none() && self.lines < self.extent).then_some(self.extent)
+    /// Returns the end of the chunk after these lines, if it was sent before: by another machine, or before a restore.
+    pub(super) fn sent_end(&self, after: u64) -> Option<u64> {
+        let ends = self.chunks.iter().map(|chunk| chunk.lines.end).chain([self.extent]);
+        ends.into_iter().find(|&end| end > after.max(self.lines))
+    }
+
+    /// Takes back the lines after the first ones, so that they are sent again.
+    pub(super) fn rewind(&mut self, lines: u64) {
+        (self.lines, self.pending, self.rewinds) = (lines, None, self.rewinds.saturating_add(1));
+    }
+
+    /// Forgets what the cluster has lost. Nodes recognize the chunks that a backup had after all. Returns true if the state has changed.
+    pub(super) fn follow(&mut self, erased_ms: i64, restores: &[v1::Restore]) -> anyhow::Result<bool> {
+        if self.era.erased_ms != erased_ms {
+            _ = fs::remove_file(self.events_file());
+            fs::remove_file(&self.file)?;
+            return Ok(true);
+        }
+        let new = restores.iter().filter(|restore| restore.at_ms > self.era.restored_ms);
+        let Some(since_ms) = new.map(|restore| restore.lost_since_ms).min() else { return Ok(false) };
+        let lost = self.chunks.iter().find(|chunk| chunk.sealed_at_ms >= since_ms - RESTORE_MARGIN_MS);
+        let Some(first_lost) = lost else { return Ok(false) };
+        self.rewind(first_lost.lines.start.min(self.lines));
+        self.era = StoreEra::new(erased_ms, restores);
+        self.save().map(|()| true)
     }
 
     /// Returns the producer of the chunk that ends with these lines. Another machine that sends the same chunk gives its blocks the same identities.
@@ -172,24 +228,30 @@ impl KnownLog {
         lines: &Fingerprint,
         sealed_at_ms: i64,
         batches: &ChunkBatches,
+        is_live: bool,
     ) -> anyhow::Result<()> {
         let bytes = batches.to_bytes()?;
         write_durably(&self.events_file(), &bytes)?;
-        let producer = self.producer(lines).to_string();
-        self.pending = Some(Pending { producer, sealed_at_ms, events_checksum: xxh3_64(&bytes) });
-        self.extend_to(lines);
+        let is_new = lines.lines() > self.extent;
+        self.pending = Some(Pending {
+            producer: self.producer(lines).to_string(),
+            sealed_at_ms,
+            events_checksum: xxh3_64(&bytes),
+            end: (!is_new).then(|| lines.lines()),
+            is_followed: is_live,
+        });
+        if is_new {
+            (self.extent, self.last) = (lines.lines(), lines.hash());
+            self.hashes.truncate(lines.mark() + 1);
+            self.chunks.push(SentChunk { lines: self.lines..self.extent, sealed_at_ms });
+            self.chunks.drain(..self.chunks.len().saturating_sub(MAX_CHUNKS));
+        }
         self.save()
     }
 
-    /// Marks the lines so far as counted, although they have no events to send.
-    pub(super) fn pass(&mut self, lines: &Fingerprint) -> anyhow::Result<()> {
-        self.extend_to(lines);
-        self.settle()
-    }
-
-    fn extend_to(&mut self, lines: &Fingerprint) {
-        (self.extent, self.last) = (lines.lines(), lines.hash());
-        self.hashes.truncate(lines.mark() + 1);
+    /// Returns true if the pending lines are new, so that another machine could send them under another identity.
+    pub(super) fn needs_claim(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.end.is_none())
     }
 
     /// Returns the events of the pending lines; `None` if no line is pending.
@@ -212,7 +274,11 @@ impl KnownLog {
 
     /// Marks the pending lines as counted, and deletes their events.
     pub(super) fn settle(&mut self) -> anyhow::Result<()> {
-        (self.lines, self.pending) = (self.extent, None);
+        let Some(pending) = self.pending.take() else { return Ok(()) };
+        self.lines = pending.end.unwrap_or(self.extent);
+        if let Some(chunk) = self.chunks.iter_mut().rfind(|chunk| chunk.lines.end == self.lines) {
+            chunk.sealed_at_ms = pending.sealed_at_ms;
+        }
         self.save()?;
         // A file that stays is never read, and the next chunk replaces it.
         let _ = fs::remove_file(self.events_file());
@@ -309,13 +375,24 @@ impl KnownLogs {
             .with_context(|| format!("cannot store the state of imports in {}", file.display()))
     }
 
-    /// Returns the state of a log that was never imported.
-    pub(super) fn new_log(&self, first_line: &[u8], random: u64) -> KnownLog {
-        let file = self.folder.join(format!("{}-{random:016x}.json", name_of(first_line)));
-        KnownLog { format: FORMAT, file, ..KnownLog::default() }
+    /// Returns the state of a log that was never imported. Machines that know the same logs choose the same name.
+    pub(super) fn new_log(&self, first_line: &[u8], era: StoreEra) -> KnownLog {
+        let beginning = name_of(first_line);
+        let mut number = era.erased_ms.cast_unsigned();
+        loop {
+            number = xxh3_64_with_seed(beginning.as_bytes(), number);
+            let name = format!("{beginning}-{number:016x}.json");
+            if self.find_file(&name).is_none() {
+                return KnownLog { format: FORMAT, file: self.folder.join(name), era, ..KnownLog::default() };
+            }
+        }
     }
 
-    /// Returns the states of all logs. One that has a serial number in place of a random one is renamed, because each machine has used the same.
+    fn find_file(&self, name: &str) -> Option<PathBuf> {
+        self.folders.iter().map(|folder| folder.join(name)).find(|file| file.exists())
+    }
+
+    /// Returns the states of all logs. One that has a short serial number is renamed, because each machine has used the same.
     pub(super) fn all(&self) -> anyhow::Result<Vec<KnownLog>> {
         let mut logs = self.named("")?;
         for log in &mut logs {
@@ -342,8 +419,8 @@ impl KnownLogs {
         let log = log.with_context(|| {
             format!("the store has a damaged state in its folder logs: delete {}.*", shared.name)
         })?;
-        let known = self.folders.iter().map(|folder| folder.join(&name)).find(|file| file.exists());
-        let log = KnownLog { file: known.unwrap_or_else(|| self.folder.join(name)), pending: None, ..log };
+        let file = self.find_file(&name).unwrap_or_else(|| self.folder.join(name));
+        let log = KnownLog { file, pending: None, ..log };
         log.save()?;
         _ = fs::remove_file(log.events_file());
         Ok(())
@@ -450,13 +527,14 @@ mod tests {
         let path = folder.join(format!("{}-{counted}.log", lines.len()));
         fs::write(&path, lines.join("\n")).unwrap();
         if counted > 0 {
-            let mut log = logs.new_log(lines[0].as_bytes(), logs.all().unwrap().len() as u64);
+            let mut log = logs.new_log(lines[0].as_bytes(), StoreEra::default());
             let mut fingerprint = Fingerprint::default();
             for line in &lines[..counted] {
                 fingerprint.add(line.as_bytes());
                 log.note(&fingerprint);
             }
-            log.pass(&fingerprint).unwrap();
+            log.begin(&fingerprint, 0, &ChunkBatches::default(), false).unwrap();
+            log.settle().unwrap();
         }
         path
     }
@@ -550,7 +628,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let logs = KnownLogs::open(folder.path()).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
-        let mut log = logs.new_log(b"line 0", 1);
+        let mut log = logs.new_log(b"line 0", StoreEra::default());
         let mut fingerprint = Fingerprint::default();
         for line in &lines[..30] {
             fingerprint.add(line.as_bytes());
@@ -558,7 +636,7 @@ mod tests {
         }
         let batch = tidemark_proto::v1::EventBatch::default();
         let batches = ChunkBatches { events: vec![batch], marks: Vec::new() };
-        log.begin(&fingerprint, 7, &batches).unwrap();
+        log.begin(&fingerprint, 7, &batches, false).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
         let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
@@ -571,7 +649,7 @@ mod tests {
     #[test]
     fn pending_lines_without_their_events_are_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0", 1);
+        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0", StoreEra::default());
         log.pending = serde_json::from_str(r#"{"lines":30,"producer":"1","sealed_at_ms":7}"#).unwrap();
         assert!(log.pending_batches().unwrap_err().to_string().contains("interrupted import"));
     }

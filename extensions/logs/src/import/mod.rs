@@ -3,7 +3,8 @@
 //! A line is known by its place in its log. Its event is decided once: before a chunk is sent, its extent, its identity and its events are written to
 //! disk. An interrupted import sends these events under the same identity again, and nodes count them once.
 //!
-//! The cluster learns the extent of the chunk, too. If another machine continues, it makes the same events of these lines, with the same identity.
+//! The import also claims the chunk in the cluster's store. If another machine continues, it makes the same events of these lines, with the same identity.
+//! A live log has a chunk each second, so its import claims all further lines at once.
 
 mod batches;
 mod chunk;
@@ -15,7 +16,7 @@ mod source;
 pub(crate) use batches::ChunkBatches;
 pub use known::{ChangedLog, folders_of_site};
 pub use selection::{AnotherTimezone, TooOld};
-pub use shared::share_states;
+pub use shared::{StoreEra, share_states};
 
 use crate::log::{LineParser, LogHosts, ParseOptions};
 use crate::log_sender::LogSender;
@@ -26,6 +27,7 @@ use anyhow::Context as _;
 use chunk::LogChunk;
 use known::{Fingerprint, KnownLog, KnownLogs};
 use selection::LineSelector;
+use shared::Overtaken;
 use source::LogSource;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -37,14 +39,13 @@ use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1::RefusalReason;
 use tidemark_server::net::link::Connect;
 use tokio::time::Instant;
-use xxhash_rust::xxh3::xxh3_64;
 
 /// Lines in a chunk. After a crash, at most this many are sent again.
 const CHUNK_LINES: usize = 65_536;
 /// Largest text of a chunk in memory.
 const CHUNK_BYTES: usize = 32 << 20;
-/// Shortest time between two states that the cluster gets of a live log, which has a chunk each second.
-const SHARE_LIVE_EVERY: Duration = Duration::from_secs(60);
+/// Attempts with a file while other machines claim lines of the same log, or of one with the same first line.
+const MAX_STARTS: usize = 8;
 /// A log without a host in this many first lines has a format without hosts.
 const LINES_WITHOUT_HOST: usize = 1_000;
 
@@ -64,8 +65,8 @@ pub struct ImportOptions {
     pub accepted_since: Option<EventTime>,
     /// Skips older lines, however many there are. Otherwise the import ends if most lines of a chunk are older.
     pub skip_older: bool,
-    /// Generates a random number, by which a new log differs from all others.
-    pub producer: fn() -> anyhow::Result<ProducerId>,
+    /// Set by [`share_states`].
+    pub era: StoreEra,
 }
 
 /// Outcome of an import.
@@ -108,6 +109,21 @@ pub async fn import(
     clock: &dyn Clock,
     mut on_progress: impl FnMut(Progress),
 ) -> anyhow::Result<ImportReport> {
+    for _ in 1..MAX_STARTS {
+        match import_once(options, path, clock, &mut on_progress).await {
+            Err(error) if error.is::<Overtaken>() && path.is_file() => {}
+            outcome => return outcome,
+        }
+    }
+    import_once(options, path, clock, on_progress).await
+}
+
+async fn import_once(
+    options: &ImportOptions,
+    path: &Path,
+    clock: &dyn Clock,
+    mut on_progress: impl FnMut(Progress),
+) -> anyhow::Result<ImportReport> {
     let started = Instant::now();
     let shown = path.display();
     let logs = KnownLogs::open(&options.known)?;
@@ -131,25 +147,30 @@ pub async fn import(
         source = LogSource::open(file).with_context(failed)?;
     }
     let known_log = if may_be_known { logs.find(file, &first_line)? } else { None };
-    let mut log = match known_log {
-        Some(log) => log,
-        None => logs.new_log(&first_line, xxh3_64(&(options.producer)()?.to_wire())),
-    };
+    let mut log = known_log.unwrap_or_else(|| logs.new_log(&first_line, options.era));
+    anyhow::ensure!(
+        !log.is_followed_elsewhere,
+        "another machine or user follows this log, or was stopped while it did: import the log once more there, or leave {} out in Settings and \
+         import it with --again",
+        log.title
+    );
     log.entitle(&path.file_name().unwrap_or_default().to_string_lossy(), clock.now());
     let mut import = Import {
         options,
         clock,
         selector: LineSelector::new(options, logs.has_own_host(), &log.title)?,
+        logs: &logs,
         log,
-        shared: None,
+        has_sent: false,
+        is_following: false,
         read: Fingerprint::default(),
         in_flight: None,
     };
     import.resume().await?;
     loop {
-        let foreign = import.log.foreign_end().map(|end| end.saturating_sub(import.read.lines()) as usize);
-        let is_full =
-            |chunk: &LogChunk| is_full(chunk) || foreign.is_some_and(|lines| chunk.len() >= lines.max(1));
+        let foreign =
+            import.log.sent_end(import.read.lines()).map(|end| (end - import.read.lines()) as usize);
+        let is_full = |chunk: &LogChunk| is_full(chunk) || foreign.is_some_and(|lines| chunk.len() >= lines);
         let has_ended = source.fill(&mut chunk, is_full).with_context(failed)?;
         import.selector.report.has_half_line = copy_lacks_line || source.has_half_line();
         if import.skip(&mut chunk) == 0 && chunk.len() > 0 {
@@ -159,7 +180,8 @@ pub async fn import(
                 break;
             }
             import.selector.recall_visits(file).with_context(failed)?;
-            import.send(&chunk, &mut source).await?;
+            let is_live = source.is_pipe() && !has_ended && !is_full(&chunk);
+            import.send(&chunk, &mut source, is_live).await?;
             chunk.clear();
             if import.selector.report.hosts.has_own() && !logs.has_own_host() {
                 logs.note_own_host()?;
@@ -172,8 +194,9 @@ pub async fn import(
         }
     }
     import.settle().await?;
-    if import.shared.is_some() || import.selector.report.resumed > 0 {
-        shared::publish(options, &import.log).await;
+    if import.has_sent {
+        // If this fails, the next import stores the state.
+        _ = shared::publish(options, &import.log).await;
     }
     Ok(ImportReport { took: started.elapsed(), ..import.selector.into_report() })
 }
@@ -216,9 +239,11 @@ struct Import<'a> {
     options: &'a ImportOptions,
     clock: &'a dyn Clock,
     selector: LineSelector<'a>,
+    logs: &'a KnownLogs,
     log: KnownLog,
-    /// Time at which the cluster last got the state of the log.
-    shared: Option<Instant>,
+    has_sent: bool,
+    /// The import has claimed all further lines.
+    is_following: bool,
     /// Lines of the log that were read so far.
     read: Fingerprint,
     /// Sender of the pending lines. It waits for their acknowledgements while the next chunk is parsed.
@@ -236,7 +261,7 @@ impl Import<'_> {
                 && let Some(length) = self.log.half_line.take()
                 && !self.selector.has_event(line.get(..length).unwrap_or(line))
             {
-                self.log.lines -= 1;
+                self.log.rewind(self.log.lines - 1);
             }
             if self.read.lines() >= self.log.lines {
                 break;
@@ -250,36 +275,45 @@ impl Import<'_> {
     }
 
     /// Decides the events of a chunk, stores them, and sends them.
-    async fn send(&mut self, chunk: &LogChunk, source: &mut LogSource) -> anyhow::Result<()> {
+    async fn send(&mut self, chunk: &LogChunk, source: &mut LogSource, is_live: bool) -> anyhow::Result<()> {
         let now = self.clock.now();
         let too_old = self.selector.report.too_old;
         let batches = self.selector.select(chunk, self.read.lines(), source, now);
         self.settle().await?;
         let batches = batches?;
+        let was_sent = self.log.sent_end(self.read.lines()).is_some();
         for line in chunk.lines() {
             self.read.add(line.unwrap_or_default());
             self.log.note(&self.read);
         }
-        if batches.events.is_empty() {
-            // Unusable lines alone are not marked as imported: the log may have another format, which the user names the next time.
-            let is_decided = self.selector.report.too_old > too_old;
-            return if is_decided { self.log.pass(&self.read) } else { Ok(()) };
+        // Unusable lines alone are not marked as imported: the log may have another format, which the user names the next time.
+        if batches.events.is_empty() && self.selector.report.too_old == too_old && !was_sent {
+            return Ok(());
         }
-        self.log.begin(&self.read, now.as_unix_ms(), &batches)?;
-        let is_live = source.is_pipe() && !is_full(chunk);
-        if !is_live || self.shared.is_none_or(|at| at.elapsed() >= SHARE_LIVE_EVERY) {
-            shared::publish(self.options, &self.log).await;
-            self.shared = Some(Instant::now());
+        self.log.begin(&self.read, now.as_unix_ms(), &batches, is_live || self.is_following)?;
+        self.claim().await?;
+        self.is_following |= is_live;
+        if batches.events.is_empty() {
+            return self.log.settle();
         }
         self.start(batches).await?;
         // The next lines of a pipe may take long.
         if source.is_pipe() { self.settle().await } else { Ok(()) }
     }
 
+    async fn claim(&mut self) -> anyhow::Result<()> {
+        if self.log.needs_claim() && !self.is_following {
+            shared::claim(self.options, self.logs, &self.log).await?;
+        }
+        self.has_sent = true;
+        Ok(())
+    }
+
     /// Completes an interrupted import from its stored events.
     async fn resume(&mut self) -> anyhow::Result<()> {
         let Some(batches) = self.log.pending_batches()? else { return Ok(()) };
         let counted = self.log.lines;
+        self.claim().await?;
         self.send_again(batches).await?;
         self.selector.report.resumed = self.log.lines.saturating_sub(counted);
         Ok(())

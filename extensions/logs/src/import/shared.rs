@@ -3,8 +3,34 @@
 use super::ImportOptions;
 use super::known::{KnownLog, KnownLogs};
 use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tidemark_proto::v1::{self, edges_client::EdgesClient};
 use tidemark_server::access::token::hash_secret;
+
+/// Attempts to claim a chunk while the node or its store is away.
+const CLAIM_ATTEMPTS: u32 = 60;
+const CLAIM_PAUSE: Duration = Duration::from_secs(1);
+/// Each exchange brings a megabyte of states, which is about 30 logs.
+const MAX_EXCHANGES: usize = 1_000;
+
+/// Times of the last erasure of a site and of the last restore of its store, or 0.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct StoreEra {
+    pub(super) erased_ms: i64,
+    pub(super) restored_ms: i64,
+}
+
+impl StoreEra {
+    pub(super) fn new(erased_ms: i64, restores: &[v1::Restore]) -> Self {
+        Self { erased_ms, restored_ms: restores.iter().map(|restore| restore.at_ms).max().unwrap_or(0) }
+    }
+}
+
+/// Error: another machine has claimed the next lines of a log.
+#[derive(Debug, thiserror::Error)]
+#[error("another import is sending this log: import it again when that one has ended")]
+pub(super) struct Overtaken;
 
 async fn exchange(options: &ImportOptions, request: v1::LogsRequest) -> anyhow::Result<v1::LogsReply> {
     let address = options.to.split_once("://").map_or(options.to.as_str(), |(_, address)| address);
@@ -13,14 +39,14 @@ async fn exchange(options: &ImportOptions, request: v1::LogsRequest) -> anyhow::
     Ok(reply.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner())
 }
 
-/// Gives this machine and the cluster the latest state of each log. Returns the site's key for visitors. If it has none, it gets one that follows
-/// from the key of this machine. Without that, the result is empty.
+/// Gives this machine and the cluster the latest state of each log, and sets the era of the options. Returns the site's key for visitors.
+/// If it has none, it gets one that follows from the key of this machine. Without that, the result is empty.
 ///
 /// # Errors
 /// If the folder of the states cannot be used, or the cluster's store does not answer.
-pub async fn share_states(options: &ImportOptions, own_key: Option<&str>) -> anyhow::Result<String> {
+pub async fn share_states(options: &mut ImportOptions, own_key: Option<&str>) -> anyhow::Result<String> {
     let logs = KnownLogs::open(&options.known)?;
-    loop {
+    for _ in 0..MAX_EXCHANGES {
         let mut own = logs.all()?;
         // Folders for two spellings of the site can have the same log. The later state counts.
         own.sort_by_key(KnownLog::progress);
@@ -38,13 +64,23 @@ pub async fn share_states(options: &ImportOptions, own_key: Option<&str>) -> any
         for state in &reply.newer {
             logs.adopt(state)?;
         }
-        if reply.newer.is_empty() {
-            for log in own.iter().filter(|log| reply.wanted.contains(&log.name())) {
-                publish(options, log).await;
-            }
-            return Ok(reply.visitor_key);
+        if !reply.newer.is_empty() {
+            continue;
         }
+        let mut has_changed = false;
+        for log in &mut own {
+            has_changed |= log.follow(reply.erased_ms, &reply.restores)?;
+        }
+        if has_changed {
+            continue;
+        }
+        for log in own.iter().filter(|log| reply.wanted.contains(&log.name())) {
+            _ = publish(options, log).await;
+        }
+        options.era = StoreEra::new(reply.erased_ms, &reply.restores);
+        return Ok(reply.visitor_key);
     }
+    anyhow::bail!("the states of the site's logs keep changing: import again when other imports have ended")
 }
 
 /// Each sender of a site can read its key, so it must not tell those of other sites. A log without a title has used the machine's key itself, and
@@ -57,7 +93,23 @@ fn proposal(own_key: &str, site: &str, logs: &[KnownLog]) -> String {
     }
 }
 
-/// Stores the state of a log in the cluster. A failure must not stop the events of a live log, and the next import stores the state again.
-pub(super) async fn publish(options: &ImportOptions, log: &KnownLog) {
-    _ = exchange(options, v1::LogsRequest { add: Some(log.to_shared()), ..Default::default() }).await;
+/// Stores the state of a log in the cluster. Returns that of another machine, if it was first or is further.
+pub(super) async fn publish(options: &ImportOptions, log: &KnownLog) -> anyhow::Result<Option<v1::LogState>> {
+    let request = v1::LogsRequest { add: Some(log.to_shared()), ..Default::default() };
+    Ok(exchange(options, request).await?.newer.pop())
+}
+
+/// Gets the right to send the pending lines of a log. If another machine has it, its state replaces that of the log.
+pub(super) async fn claim(options: &ImportOptions, logs: &KnownLogs, log: &KnownLog) -> anyhow::Result<()> {
+    let mut outcome = publish(options, log).await;
+    for _ in 1..CLAIM_ATTEMPTS {
+        if outcome.is_ok() {
+            break;
+        }
+        tokio::time::sleep(CLAIM_PAUSE).await;
+        outcome = publish(options, log).await;
+    }
+    let Some(other) = outcome.context("cannot tell the cluster which lines are sent")? else { return Ok(()) };
+    logs.adopt(&other)?;
+    Err(Overtaken.into())
 }

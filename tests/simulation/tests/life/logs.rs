@@ -9,12 +9,10 @@ use crate::members::url;
 use crate::question::{Filter, Question, Test};
 use crate::schedule::Quirk;
 use crate::traffic::{self, Event, PAGES};
-use std::cell::Cell;
 use std::io::Write as _;
 use std::path::PathBuf;
-use tidemark_logs::import::{ImportOptions, import};
+use tidemark_logs::import::{ImportOptions, StoreEra, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
-use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_proto::v1::{self, value::Kind};
@@ -48,17 +46,10 @@ impl Log {
                 placement.map_err(text)?.get_ref().accepted_since_ms,
             )),
             skip_older: true,
-            producer: || Ok(new_producer()),
+            era: StoreEra::default(),
         };
         import(&options, &self.path, &*host.clock(), |_| {}).await.map(drop).map_err(text)
     }
-}
-
-/// Returns an id that no other producer of this thread's life has. An import also uses the next one.
-fn new_producer() -> ProducerId {
-    thread_local!(static LAST: Cell<u128> = const { Cell::new(1 << 100) });
-    LAST.set(LAST.get() + (1 << 64));
-    ProducerId::from_u128(LAST.get())
 }
 
 fn lines(events: &[Event]) -> String {

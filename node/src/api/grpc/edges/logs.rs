@@ -1,7 +1,8 @@
 //! Checks the calls of importers for the [states of their logs](imported_logs).
 
 use tidemark_history::imported_logs::{self, MAX_STATE_BYTES};
-use tidemark_history::store::{Store, StoreError};
+use tidemark_history::store::Store;
+use tidemark_history::store::probe::store_facts;
 use tidemark_model::data::web::canonical;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -25,10 +26,16 @@ pub(super) async fn exchange(
         return Err(Status::invalid_argument("the state or the key of a log is malformed, or too large"));
     }
     if let Some(log) = add {
-        imported_logs::write(store, &site, log).await.map_err(unavailable)?;
-        return Ok(v1::LogsReply::default());
+        let newer = Vec::from_iter(imported_logs::write(store, &site, log).await.map_err(unavailable)?);
+        return Ok(v1::LogsReply { newer, ..v1::LogsReply::default() });
     }
     let mut reply = imported_logs::compare(store, &site, &known).await.map_err(unavailable)?;
+    reply.erased_ms = imported_logs::erased_ms(store, &site).await.map_err(unavailable)?;
+    for lost in store_facts(store).await.map_err(unavailable)?.lost {
+        reply
+            .restores
+            .push(v1::Restore { lost_since_ms: lost.start.as_unix_ms(), at_ms: lost.end.as_unix_ms() });
+    }
     if !visitor_key.is_empty() {
         reply.visitor_key =
             imported_logs::agree_on_key(store, &site, visitor_key).await.map_err(unavailable)?;
@@ -36,6 +43,6 @@ pub(super) async fn exchange(
     Ok(reply)
 }
 
-fn unavailable(error: StoreError) -> Status {
+fn unavailable(error: impl std::fmt::Display) -> Status {
     Status::unavailable(error.to_string())
 }
