@@ -5,7 +5,7 @@
 //! * Matomo: <https://developer.matomo.org/api-reference/reporting-api>
 //! * Google Analytics: <https://developers.google.com/analytics/devguides/reporting/data/v1/rest/v1beta/properties/runReport>
 
-use crate::export::{Date, Export, ExportError, TableReader};
+use crate::export::{Date, Export, ExportError, Product, RowReader};
 use csv::StringRecord;
 use serde_json::{Value, json};
 use std::fmt;
@@ -33,21 +33,14 @@ pub enum ApiProduct {
 impl ApiProduct {
     /// Returns the name, as exports have it.
     pub fn name(self) -> &'static str {
-        match self {
-            Self::Plausible => "Plausible",
-            Self::Matomo => "Matomo",
-            Self::GoogleAnalytics => "Google Analytics",
-        }
+        self.product().name()
     }
 
-    /// Returns the columns of the rows that [`rows`](Self::rows) returns.
-    fn columns(self) -> [&'static str; 5] {
+    fn product(self) -> Product {
         match self {
-            Self::Plausible => ["date", "hostname", "page", "pageviews", "visitors"],
-            Self::Matomo => ["date", "hostname", "metadata_url", "nb_hits", "nb_uniq_visitors"],
-            Self::GoogleAnalytics => {
-                ["date", "hostname", "pagePathPlusQueryString", "screenPageViews", "activeUsers"]
-            }
+            Self::Plausible => Product::Plausible,
+            Self::Matomo => Product::Matomo,
+            Self::GoogleAnalytics => Product::GoogleAnalytics,
         }
     }
 }
@@ -153,7 +146,7 @@ pub struct ApiReader {
     to: Date,
     offset: usize,
     is_finished: bool,
-    table: TableReader,
+    table: RowReader,
     rows: u64,
 }
 
@@ -179,7 +172,7 @@ impl ApiReader {
         if !(0..MAX_DAYS).contains(&days) {
             return Err(ApiError::Range);
         }
-        let table = TableReader::of_api(product.name(), &StringRecord::from(product.columns().to_vec()));
+        let table = RowReader::for_api(product.product());
         Ok(Self { product, site: site.to_owned(), from, to, offset: 0, is_finished: false, table, rows: 0 })
     }
 
@@ -281,7 +274,7 @@ impl ApiReader {
         }
     }
 
-    /// Returns the rows of a reply in the order of the columns; `None` if it has another form.
+    /// Returns the rows of a reply as day, host, page, views and visitors; `None` if it has another form.
     fn rows(&self, reply: &Value) -> Option<Vec<[String; 5]>> {
         let row = |row: &Value| match self.product {
             ApiProduct::Plausible => {

@@ -55,8 +55,8 @@ fn matomo_is_asked_for_each_day() {
     }
     assert_eq!(reader.next_request(), None);
     let export = reader.finish().unwrap();
-    assert_eq!((export.product, export.rows.len(), export.bad_lines), ("Matomo", 2, 1));
-    assert!(export.problems[0].reason.contains("several pages"), "{:?}", export.problems);
+    assert_eq!((export.product, export.rows.len(), export.bad_lines), ("Matomo", 3, 0));
+    assert_eq!((export.rows[1].page.as_str(), export.rows[1].views), ("", 4));
 }
 
 #[test]

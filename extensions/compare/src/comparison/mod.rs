@@ -9,6 +9,9 @@ use crate::numbers::{Days, Numbers};
 use crate::page::{PageKey, Spelling};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
+/// URL under which the views of an export without a page are listed.
+const WITHOUT_PAGE: &str = "(other)";
+
 /// Cause of a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CauseKind {
@@ -116,7 +119,9 @@ impl Comparison {
         let ours = signed(all.views.ours) + time_zone.views;
         let mut causes = vec![time_zone, joined.spelling, joined.bots];
         // Other events are not known by page, so they explain what bots leave over on all pages together.
-        let mut left: u64 = joined.rows.iter().map(|row| row.unexplained().min(0).unsigned_abs()).sum();
+        // Tidemark has the export's views without a page under their pages, so these views are not missing.
+        let pages = joined.rows.iter().filter(|row| row.url != WITHOUT_PAGE);
+        let mut left: u64 = pages.map(|row| row.unexplained().min(0).unsigned_abs()).sum();
         for (kind, counted) in [
             (CauseKind::Duplicates, numbers.elsewhere.duplicates),
             (CauseKind::Rejected, Some(numbers.rejected)),
@@ -198,9 +203,12 @@ impl Joined {
                 left_out.insert(day);
                 continue;
             }
-            let url = spelling.url(&row.page).unwrap_or_else(|| row.page.clone());
+            let url = match row.page.as_str() {
+                "" => WITHOUT_PAGE.to_owned(),
+                page => spelling.url(page).unwrap_or_else(|| page.to_owned()),
+            };
             let (sum, _) = rows.entry((row.day, PageKey::of(&url))).or_default();
-            if sum.views.ours > 0 && !urls.contains(spelling.path(&row.page)) {
+            if sum.views.ours > 0 && !row.page.is_empty() && !urls.contains(spelling.path(&row.page)) {
                 respelled += row.views;
             }
             sum.views.theirs += row.views;

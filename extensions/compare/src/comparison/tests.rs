@@ -1,6 +1,7 @@
 //! Plants a difference of each cause, and finds each with its size.
 
 use super::*;
+use crate::export::Choice;
 use crate::numbers::{AnswerError, Coordinator, CountedElsewhere, NumbersError, Request};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
@@ -60,7 +61,7 @@ impl Site {
         for ((day, url), views) in &rows {
             writeln!(text, "{day},{url},{views}").unwrap();
         }
-        Export::read((text + further).as_bytes()).unwrap()
+        Export::read((text + further).as_bytes(), &Choice::default()).unwrap()
     }
 
     async fn compare(
@@ -181,7 +182,7 @@ async fn days_that_tidemark_has_not_counted_as_a_whole_are_left_out() {
     let named = Request { site: SITE.to_owned(), from: "2026-12-10".parse().ok(), ..Request::default() };
     let numbers = Numbers::read(&site, &named, &export).await.unwrap();
     assert_eq!(numbers.range.unwrap().0.to_string(), "2026-12-10");
-    let old = Export::read(b"date,page,views\n2025-01-01,/news,700\n").unwrap();
+    let old = Export::read(b"date,page,views\n2025-01-01,/news,700\n", &Choice::default()).unwrap();
     let request = Request { site: SITE.to_owned(), ..Request::default() };
     let error = Numbers::read(&site, &request, &old).await;
     assert!(matches!(error, Err(NumbersError::NoViews { .. })));
@@ -190,7 +191,7 @@ async fn days_that_tidemark_has_not_counted_as_a_whole_are_left_out() {
 #[tokio::test]
 async fn an_export_without_days_needs_a_range_and_compares_pages() {
     let site = Site::new();
-    let export = Export::read(b"page,views\n/news,7\n/about,5\n").unwrap();
+    let export = Export::read(b"page,views\n/news,7\n/about,5\n", &Choice::default()).unwrap();
     let mut request = Request { site: SITE.to_owned(), ..Request::default() };
     assert!(matches!(Numbers::read(&site, &request, &export).await, Err(NumbersError::NoDays)));
     request.from = "2026-12-11".parse().ok();

@@ -3,12 +3,22 @@
 //! `03/04/2026` is a day in March or in April. The other dates of a file show which: `03/25/2026` begins with the month. If none does, such a
 //! date is an error.
 
-use jiff::civil::Date;
+use super::error::shorten;
+use jiff::Timestamp;
+use jiff::civil::{Date, Time};
+use jiff::tz::Offset;
+use std::ops::RangeInclusive;
 
 /// Forms with one reading, besides those of ISO 8601. With hyphens the year comes first: 12-11-2026 could be of two months.
-const FORMATS: [&str; 3] = ["%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y"];
+const FORMATS: [&str; 6] = ["%Y-%m-%d", "%Y/%m/%d", "%d.%m.%Y", "%Y.%m.%d", "%Y. %m. %d.", "%Y年%m月%d日"];
+/// Forms of the time after a day.
+const CLOCKS: [&str; 4] = ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S %p", "%I:%M %p"];
 /// An earlier year is a misread one, like that of `12/21/26`.
 const FIRST_YEAR: i16 = 1990;
+/// In a column of unknown meaning, a later year shows a count, like `45120103`.
+const LAST_YEAR: i16 = 2099;
+/// Lengths from `20261221` to a time with its zone.
+const DAY_BYTES: RangeInclusive<usize> = 8..=64;
 
 /// Beginnings of the names of months in English, German and French, by number.
 const MONTHS: [&[&str]; 12] = [
@@ -37,20 +47,25 @@ pub(super) enum DateOrder {
     Unknown,
 }
 
-impl DateOrder {
-    /// Returns the order that the dates of a file prove.
-    pub(super) fn of<'a>(dates: impl Iterator<Item = &'a str>) -> Self {
-        let mut day_first = false;
-        let mut month_first = false;
-        for text in dates.filter(|text| text.contains('/')) {
-            let readings = with_slashes(without_time(text.trim()));
-            day_first |= matches!(readings, (Some(_), None));
-            month_first |= matches!(readings, (None, Some(_)));
-        }
-        match (day_first, month_first) {
-            (true, false) => Self::DayFirst,
-            (false, true) => Self::MonthFirst,
-            _ => Self::Unknown,
+/// Readings that the dates of a file require.
+#[derive(Default)]
+pub(super) struct OrderProof {
+    day_first: bool,
+    month_first: bool,
+}
+
+impl OrderProof {
+    pub(super) fn add(&mut self, text: &str) {
+        let readings = with_slashes(without_time(text));
+        self.day_first |= matches!(readings, (Some(_), None));
+        self.month_first |= matches!(readings, (None, Some(_)));
+    }
+
+    pub(super) fn order(&self) -> DateOrder {
+        match (self.day_first, self.month_first) {
+            (true, false) => DateOrder::DayFirst,
+            (false, true) => DateOrder::MonthFirst,
+            _ => DateOrder::Unknown,
         }
     }
 }
@@ -63,7 +78,10 @@ pub(super) fn parse(text: &str, order: DateOrder) -> Result<Date, String> {
     let day = without_time(text);
     let date = match (with_slashes(day), order) {
         ((Some(day_first), Some(month_first)), DateOrder::Unknown) if day_first != month_first => {
-            return Err(format!("{text:?} has its day or its month first: write it like 2026-12-21"));
+            return Err(format!(
+                "{:?} has its day or its month first: write it like 2026-12-21",
+                shorten(text)
+            ));
         }
         ((_, Some(date)), DateOrder::MonthFirst) | ((Some(date), _) | (_, Some(date)), _) => Some(date),
         ((None, None), _) => day.parse().ok(),
@@ -71,7 +89,31 @@ pub(super) fn parse(text: &str, order: DateOrder) -> Result<Date, String> {
     date.or_else(|| FORMATS.iter().find_map(|format| Date::strptime(format, day).ok()))
         .or_else(|| with_name(text))
         .filter(|date| date.year() >= FIRST_YEAR)
-        .ok_or_else(|| format!("{text:?} is not a day: write it like 2026-12-21"))
+        .ok_or_else(|| format!("{:?} is not a day: write it like 2026-12-21", shorten(text)))
+}
+
+/// Returns the day in a comment, if it has one reading.
+pub(super) fn recognise(text: &str) -> Option<Date> {
+    looks_like_day(text.trim()).then(|| parse(text, DateOrder::Unknown).ok())?
+}
+
+/// Reports if a value of unknown meaning is a day in either order.
+pub(super) fn looks_like_day(text: &str) -> bool {
+    DAY_BYTES.contains(&text.len())
+        && (text.contains("20") || text.contains("199"))
+        && parse(text, DateOrder::DayFirst).is_ok_and(|day| day.year() <= LAST_YEAR)
+}
+
+/// Parses the time of an event. A time without an offset is in UTC.
+pub(super) fn parse_utc_time(text: &str, order: DateOrder) -> Result<Timestamp, String> {
+    if let Ok(timestamp) = text.parse() {
+        return Ok(timestamp);
+    }
+    let day = parse(text, order)?;
+    let clock = text.get(without_time(text).len() + 1..).unwrap_or_default();
+    let time = CLOCKS.iter().find_map(|format| Time::strptime(format, clock).ok());
+    time.and_then(|time| Offset::UTC.to_timestamp(day.to_datetime(time)).ok())
+        .ok_or_else(|| format!("{:?} has no time of day: write it like 2026-12-21 14:30:00", shorten(text)))
 }
 
 /// Removes the time after a day in numbers: `2026-12-21T00:00:00Z`, `2026-12-21 00:00`.
@@ -88,6 +130,9 @@ fn without_time(text: &str) -> &str {
 
 /// Returns the readings of a date with its day first, and with its month first.
 fn with_slashes(text: &str) -> (Option<Date>, Option<Date>) {
+    if !text.contains('/') {
+        return (None, None);
+    }
     let read = |format| Date::strptime(format, text).ok().filter(|date| date.year() >= FIRST_YEAR);
     (read("%d/%m/%Y"), read("%m/%d/%Y"))
 }
@@ -135,6 +180,8 @@ mod tests {
             "Monday, December 21, 2026",
             "Montag, 21. Dezember 2026",
             "21-Dec-2026",
+            "2026年12月21日",
+            "2026. 12. 21.",
         ] {
             assert_eq!(
                 parse(text, DateOrder::Unknown).map(|day| day.to_string()).as_deref(),
@@ -146,7 +193,13 @@ mod tests {
 
     #[test]
     fn the_other_dates_of_a_file_decide_about_an_ambiguous_one() {
-        let parse_among = |others: &[&str]| parse("03/04/2026", DateOrder::of(others.iter().copied()));
+        let parse_among = |others: &[&str]| {
+            let mut proof = OrderProof::default();
+            for other in others {
+                proof.add(other);
+            }
+            parse("03/04/2026", proof.order())
+        };
         assert_eq!(parse_among(&["03/25/2026"]).unwrap().to_string(), "2026-03-04");
         assert_eq!(parse_among(&["25/03/2026"]).unwrap().to_string(), "2026-04-03");
         for others in [&["03/04/2026"][..], &["25/03/2026", "03/25/2026"]] {

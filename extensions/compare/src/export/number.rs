@@ -1,18 +1,28 @@
 //! Counts, with the separators that spreadsheets add.
 
+use super::error::shorten;
+
 /// Parses a count. `delimiter` separates the fields of the file: with a comma, `1.234` may be a fraction or a thousand.
+///
+/// A count beyond `u64` becomes `u64::MAX`, which the caller refuses with other absurd counts.
 pub(super) fn parse(text: &str, delimiter: u8) -> Result<u64, String> {
+    if let Ok(count) = text.parse() {
+        return Ok(count);
+    }
     let text = text.trim_matches(|letter: char| letter.is_whitespace() || letter == '\u{feff}');
     if text.is_empty() {
-        return Err("the number is missing".to_owned());
+        return Err("the number is missing: write it, or 0".to_owned());
     }
-    let error = || format!("{text:?} is not a count: write digits only, like 1234");
+    let error = || format!("{:?} is not a count: write digits only, like 1234", shorten(text));
     let (whole, fraction) = split_fraction(text);
     if !fraction.chars().all(|digit| digit == '0') {
         return Err(error());
     }
     if delimiter == b',' && whole.contains('.') && whole.matches('.').count() == 1 {
-        return Err(format!("{text:?} may be a fraction or a thousand: write digits only, like 1234"));
+        return Err(format!(
+            "{:?} may be a fraction or a thousand: write digits only, like 1234",
+            shorten(text)
+        ));
     }
     let is_separator = |letter: char| matches!(letter, ',' | '.' | '\'' | '’') || letter.is_whitespace();
     let mut groups = whole.split(is_separator);
@@ -29,7 +39,7 @@ pub(super) fn parse(text: &str, delimiter: u8) -> Result<u64, String> {
     if is_grouped && !(1..=3).contains(&first.len()) || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
         return Err(error());
     }
-    digits.parse().map_err(|_| error())
+    if digits.is_empty() { Err(error()) } else { Ok(digits.parse().unwrap_or(u64::MAX)) }
 }
 
 /// Splits off a fraction: one, two or more than three digits after the last point or comma. Three digits are a thousand.
@@ -66,8 +76,7 @@ mod tests {
 
     #[test]
     fn other_texts_are_errors_with_a_remedy() {
-        for text in ["-1", "12.5", "1,23,456", "12K", "1234,567", "n/a", "1.234", ",", "99999999999999999999"]
-        {
+        for text in ["-1", "12.5", "1,23,456", "12K", "1234,567", "n/a", "1.234", ","] {
             assert!(parse(text, b',').unwrap_err().contains("like 1234"), "{text}");
         }
         assert!(parse(" ", b',').unwrap_err().contains("missing"));

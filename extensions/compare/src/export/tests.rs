@@ -3,8 +3,12 @@
 use super::*;
 use proptest::prelude::*;
 
+fn try_read(bytes: &[u8]) -> Result<Export, ExportError> {
+    Export::read(bytes, &Choice::default())
+}
+
 fn read(text: &str) -> Export {
-    Export::read(text.as_bytes()).unwrap()
+    try_read(text.as_bytes()).unwrap()
 }
 
 /// Returns the rows as `day page views visitors`.
@@ -39,7 +43,7 @@ fn matomo_exports_flat_reports_with_labels_or_addresses() {
     assert!(labels.problems[0].reason.contains("export the flat report"));
     let text = "date,label,nb_uniq_visitors,nb_hits,metadata_url\n2026-12-21,/a,2,3,https://example.com/a\n";
     let units: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let addresses = Export::read(&[b"\xff\xfe", units.as_slice()].concat()).unwrap();
+    let addresses = try_read(&[b"\xff\xfe", units.as_slice()].concat()).unwrap();
     assert_eq!(rows(&addresses), ["2026-12-21 https://example.com/a 3 2"]);
 }
 
@@ -53,11 +57,10 @@ fn google_analytics_exports_its_range_in_comments() {
     );
     assert_eq!(
         (export.product, rows(&export)),
-        ("Google Analytics", vec!["- / 1000 500".into(), "- /a,b 234 67".into()])
+        ("Google Analytics", vec!["- / 1000 500".into(), "- /a,b 234 67".into(), "-  7 7".into()])
     );
     let days = export.days().unwrap();
     assert_eq!((days.0.to_string(), days.1.to_string()), ("2026-12-01".into(), "2026-12-31".into()));
-    assert!(export.problems[0].reason.contains("several pages"), "{:?}", export.problems);
 }
 
 #[test]
@@ -122,7 +125,7 @@ fn a_bad_line_is_named_and_loses_no_neighbour() {
         [
             "line 3: \"03/04/2026\" has its day or its month first: write it like 2026-12-21",
             "line 4: views: \"many\" is not a count: write digits only, like 1234",
-            "line 5: the page is missing",
+            "line 5: the page is missing: write its path, or (other) for views without a page",
         ]
     );
 }
@@ -130,9 +133,9 @@ fn a_bad_line_is_named_and_loses_no_neighbour() {
 #[test]
 fn an_export_without_rows_is_an_error_with_a_remedy() {
     for text in ["", "a,b\n1,2\n", "name,visitors\nGoogle,7\n"] {
-        assert_eq!(Export::read(text.as_bytes()), Err(ExportError::NoTable), "{text}");
+        assert!(matches!(try_read(text.as_bytes()), Err(ExportError::NoTable { .. })), "{text}");
     }
-    let error = Export::read(b"date,page,views\n03/04/2026,/a,1\n").unwrap_err().to_string();
+    let error = try_read(b"date,page,views\n03/04/2026,/a,1\n").unwrap_err().to_string();
     assert!(error.contains("line 2") && error.contains("2026-12-21"), "{error}");
 }
 
@@ -144,25 +147,25 @@ fn unicode_is_read_and_other_encodings_are_refused() {
     let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
     let [windows, mac] = ["\r\n", "\r"].map(|end| text.replace('\n', end));
     for bytes in [marked.as_bytes(), &little, &big, windows.as_bytes(), mac.as_bytes()] {
-        assert_eq!(Export::read(bytes), Ok(read(text)), "{bytes:x?}");
+        assert_eq!(try_read(bytes), Ok(read(text)), "{bytes:x?}");
     }
     for bytes in [&b"page,views\n/caf\xe9,1\n"[..], &little[2..22], &big[2..22]] {
-        assert_eq!(Export::read(bytes), Err(ExportError::Encoding), "{bytes:x?}");
+        assert_eq!(try_read(bytes), Err(ExportError::Encoding), "{bytes:x?}");
     }
 }
 
 proptest! {
     #[test]
     fn any_bytes_are_an_export_or_an_error(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = Export::read(&bytes);
-        let _ = Export::read(&[b"date,page,views\n", bytes.as_slice()].concat());
+        let _ = try_read(&bytes);
+        let _ = try_read(&[b"date,page,views\n", bytes.as_slice()].concat());
     }
 }
 
 #[test]
 fn a_column_past_the_limit_is_not_found() {
-    for (commas, is_found) in [(columns::MAX_COLUMNS - 1, true), (columns::MAX_COLUMNS, false)] {
+    for (commas, is_found) in [(records::MAX_COLUMNS - 1, true), (records::MAX_COLUMNS, false)] {
         let gap = ",".repeat(commas);
-        assert_eq!(Export::read(format!("page{gap}views\n/a{gap}7\n").as_bytes()).is_ok(), is_found);
+        assert_eq!(try_read(format!("page{gap}views\n/a{gap}7\n").as_bytes()).is_ok(), is_found);
     }
 }

@@ -1,0 +1,373 @@
+//! Tables of a text, and the choice of one.
+//!
+//! A table begins at a header: a line with names and no values. The comments and titles above it give its name and its range. A column of
+//! segments divides a table into one for each segment, because segments count the same views.
+
+use super::columns::{Column, Fit, is_address};
+use super::date::{self, DateOrder};
+use super::error::{list, shorten};
+use super::names::{self, Role};
+use super::records::{Position, Record, Records};
+use super::{Choice, Date, ExportError, Layout, files};
+use csv::StringRecord;
+use std::collections::HashSet;
+
+pub(super) const MAX_TABLES: usize = 64;
+/// Most headers of a text, also of tables without pages. A scheduled report of Matomo has about 60.
+const MAX_HEADERS: usize = 500;
+/// Rows of a table whose content decides about its columns.
+const SAMPLE_ROWS: usize = 500;
+/// Beginning of a text that decides about its delimiter.
+const SAMPLE_BYTES: usize = 64 << 10;
+/// Characters that separate fields. The last of equally good ones is used.
+const DELIMITERS: [u8; 4] = *b"|\t;,";
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Table {
+    /// Index of the file in the export.
+    pub(super) file: usize,
+    pub(super) delimiter: u8,
+    pub(super) header: StringRecord,
+    pub(super) columns: Vec<Column>,
+    /// First and last day according to comments.
+    pub(super) range: Option<(Date, Date)>,
+    /// Number of records, with those of other segments.
+    pub(super) rows: usize,
+    /// Segment whose rows belong to the table, in the form of [`Table::segment_in`].
+    pub(super) segment: Option<String>,
+    segment_columns: Vec<usize>,
+    title: Option<String>,
+    /// Beginning of the header.
+    start: Position,
+    end_offset: usize,
+}
+
+impl Table {
+    /// Returns the header and the records below it.
+    pub(super) fn records<'a>(&self, text: &'a str) -> Records<'a> {
+        Records::new(&text[..self.end_offset], self.delimiter, self.start)
+    }
+
+    pub(super) fn segment_in(&self, fields: &StringRecord) -> String {
+        let values = self.segment_columns.iter().filter_map(|&at| fields.get(at));
+        values.filter(|value| !value.is_empty()).collect::<Vec<&str>>().join(", ")
+    }
+
+    /// Returns the order of day and month that the dates in a column prove.
+    pub(super) fn date_order(&self, text: &str, column: usize) -> DateOrder {
+        let mut proof = date::OrderProof::default();
+        if self.columns[column].has_slashes {
+            let mut records = self.records(text);
+            while let Some(record) = records.next() {
+                proof.add(record.fields.get(column).unwrap_or_default());
+            }
+        }
+        proof.order()
+    }
+
+    fn has_known_name(&self) -> bool {
+        self.columns.iter().any(|column| column.hint.is_some())
+    }
+
+    /// Returns a table for each segment, or the table itself.
+    fn divide(mut self, text: &str) -> Result<Vec<Self>, ExportError> {
+        self.segment_columns =
+            (0..self.columns.len()).filter(|&at| self.columns[at].has_segments()).collect();
+        let mut segments: Vec<String> = Vec::new();
+        if !self.segment_columns.is_empty() {
+            let mut records = self.records(text);
+            while let Some(record) = records.next() {
+                if record.flaw.is_some() || record.comment().is_some() || record.fields == self.header {
+                    continue;
+                }
+                let segment = self.segment_in(&record.fields);
+                if segment.is_empty() || names::is_sum(&segment) || segments.contains(&segment) {
+                    continue;
+                }
+                if segments.len() == MAX_TABLES {
+                    return Err(ExportError::TooManyTables);
+                }
+                segments.push(segment);
+            }
+        }
+        if segments.is_empty() {
+            return Ok(vec![self]);
+        }
+        let tables = segments.into_iter().map(|segment| Self {
+            title: Some(shorten(&segment)),
+            segment: Some(segment),
+            ..self.clone()
+        });
+        Ok(tables.collect())
+    }
+}
+
+/// Tables with pages in the files of an export.
+#[derive(Default)]
+pub(super) struct Tables {
+    tables: Vec<Table>,
+    /// Name of each table.
+    names: Vec<String>,
+    /// Description of each file, for the case that none has a table.
+    contents: Vec<String>,
+}
+
+impl Tables {
+    pub(super) fn add_file(&mut self, file: usize, file_name: &str, text: &str) -> Result<(), ExportError> {
+        let survey = Survey::run(text, delimiter(text));
+        if survey.is_cut_short && !survey.tables.is_empty() {
+            return Err(ExportError::TooManyTables);
+        }
+        if !file_name.is_empty() {
+            self.contents.push(file_name.to_owned());
+        } else if survey.tables.is_empty() {
+            return Err(files::other_format(text).unwrap_or_else(|| no_table(text, &survey.first_columns)));
+        }
+        let is_alone = survey.tables.len() == 1;
+        for block in survey.tables {
+            for table in block.divide(text)? {
+                if self.tables.len() == MAX_TABLES {
+                    return Err(ExportError::TooManyTables);
+                }
+                let line = table.start.lines_before + 1;
+                let title = table.title.clone().unwrap_or_else(|| format!("table at line {line}"));
+                let mut name = match file_name {
+                    "" => title,
+                    _ if is_alone && table.segment.is_none() => file_name.to_owned(),
+                    _ => format!("{file_name}: {title}"),
+                };
+                if self.names.contains(&name) {
+                    name = format!("{name} (line {line})");
+                }
+                while self.names.contains(&name) {
+                    name = format!("{name} ({})", self.names.len() + 1);
+                }
+                self.names.push(name);
+                self.tables.push(Table { file, ..table });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the chosen table, or the one that fits best. Among equals, it is the one for all users.
+    pub(super) fn choose(mut self, choice: &Choice, layout: &mut Layout) -> Result<Table, ExportError> {
+        let fits: Vec<Option<Fit>> = self.tables.iter().map(|table| Fit::new(&table.columns)).collect();
+        let Some(best) = fits.iter().max() else {
+            return Err(ExportError::NoTable { found: format!("its files are {}", list(&self.contents)) });
+        };
+        layout.tables = self.names;
+        let mut candidates: Vec<usize> = (0..fits.len()).collect();
+        if let Some(name) = &choice.table {
+            candidates.retain(|&at| layout.tables[at] == *name);
+            if candidates.is_empty() {
+                return Err(ExportError::question("table", Some(name), &layout.tables, layout));
+            }
+        } else {
+            candidates.retain(|&at| fits[at] == *best);
+            let mut for_all_users = candidates.clone();
+            for_all_users.retain(|&at| self.tables[at].title.as_deref().is_some_and(names::is_all_users));
+            if !for_all_users.is_empty() {
+                candidates = for_all_users;
+            }
+        }
+        let [at] = candidates[..] else {
+            let names: Vec<String> = candidates.iter().map(|&at| layout.tables[at].clone()).collect();
+            return Err(ExportError::question("table", None, &names, layout));
+        };
+        layout.table.clone_from(&layout.tables[at]);
+        Ok(self.tables.swap_remove(at))
+    }
+}
+
+fn no_table(text: &str, columns: &[String]) -> ExportError {
+    let found = match text.trim_start().split(['\r', '\n']).next() {
+        _ if !columns.is_empty() => format!("its columns are {}", list(columns)),
+        None | Some("") => "it is empty".to_owned(),
+        Some(line) => format!("its first line is {:?}", shorten(line)),
+    };
+    ExportError::NoTable { found }
+}
+
+/// Returns the delimiter that gives the best table at the beginning of a text, or else the most fields.
+fn delimiter(text: &str) -> u8 {
+    let head = &text[..text.floor_char_boundary(SAMPLE_BYTES)];
+    let best = DELIMITERS.into_iter().max_by_key(|&delimiter| {
+        let survey = Survey::run(head, delimiter);
+        let fit = survey.tables.iter().map(|table| (Fit::new(&table.columns), table.columns.len())).max();
+        (fit, head.bytes().filter(|&byte| byte == delimiter).count())
+    });
+    best.unwrap_or(b',')
+}
+
+/// Comments and titles since the last row.
+#[derive(Default)]
+struct Preamble {
+    offset: Option<usize>,
+    title: Option<String>,
+    has_comment: bool,
+    first_day: Option<Date>,
+    range: Option<(Date, Date)>,
+}
+
+impl Preamble {
+    /// Reads a comment. Google Analytics writes its range as `20261201-20261231`, or as `Start date: 20261201` and a second such line.
+    fn add_comment(&mut self, comment: &str) {
+        self.has_comment = true;
+        if let Some((first, last)) = comment.split_once('-')
+            && let [Some(first), Some(last)] = [first, last].map(date::recognise)
+        {
+            self.range = Some((first, last));
+        } else if let Some(day) = comment.split_once([':', '：']).and_then(|(_, day)| date::recognise(day)) {
+            // Only the last two dates count: an earlier one may be that of the export.
+            self.range = self.first_day.replace(day).filter(|&first| first <= day).map(|first| (first, day));
+        } else if !comment.is_empty() {
+            self.title = Some(shorten(comment));
+        }
+    }
+}
+
+/// One pass over a text, which finds its tables.
+#[derive(Default)]
+struct Survey {
+    /// Finished tables with pages.
+    tables: Vec<Table>,
+    current: Option<Table>,
+    preamble: Preamble,
+    headers: usize,
+    is_cut_short: bool,
+    /// Columns of the first table without pages.
+    first_columns: Vec<String>,
+}
+
+impl Survey {
+    fn run(text: &str, delimiter: u8) -> Self {
+        let mut survey = Self::default();
+        let mut records = Records::new(text, delimiter, Position::default());
+        while let Some(record) = records.next() {
+            survey.add(record, delimiter);
+            if survey.headers > MAX_HEADERS || survey.tables.len() > MAX_TABLES {
+                survey.is_cut_short = true;
+                break;
+            }
+        }
+        survey.finish_table(text.len());
+        survey
+    }
+
+    fn add(&mut self, record: &Record, delimiter: u8) {
+        let filled = record.filled().count();
+        if let Some(comment) = record.comment() {
+            self.preamble.offset.get_or_insert(record.start.offset);
+            self.preamble.add_comment(comment);
+        } else if record.flaw.is_some() {
+            self.preamble = Preamble::default();
+        } else if filled == 1 && !record.filled().any(is_value) {
+            self.preamble.offset.get_or_insert(record.start.offset);
+            self.preamble.title = record.filled().next().map(shorten);
+        } else if filled > 1 && self.is_header(record) {
+            self.begin_table(record, delimiter);
+        } else {
+            self.preamble = Preamble::default();
+            let Some(table) = &mut self.current else { return };
+            table.rows += 1;
+            if table.rows <= SAMPLE_ROWS {
+                for (column, field) in table.columns.iter_mut().zip(&record.fields) {
+                    column.sample(field);
+                }
+            }
+        }
+    }
+
+    fn is_header(&self, record: &Record) -> bool {
+        if record.filled().any(is_address) {
+            return false;
+        }
+        let hints = record
+            .filled()
+            .filter(|name| !is_number(name))
+            .filter_map(|name| names::hint(&names::normal(name)));
+        let roles: Vec<Role> = hints.map(|hint| hint.role).collect();
+        if roles.contains(&Role::Views) && (roles.contains(&Role::Page) || roles.contains(&Role::Label)) {
+            return true;
+        }
+        if record.filled().any(is_value) {
+            return false;
+        }
+        let Some(table) = &self.current else { return true };
+        // Inside a table, a line of words is a bad row unless there is a sign of a new table.
+        let is_inside = table.has_known_name() || table.columns.iter().any(Column::has_addresses);
+        let is_apart = record.follows_empty_line || self.preamble.offset.is_some();
+        let is_different = record.fields.len() != table.header.len() || !table.has_known_name();
+        !is_inside
+            || roles.len() > 1
+            || self.preamble.has_comment
+            || is_apart && (is_different || !roles.is_empty())
+    }
+
+    fn begin_table(&mut self, header: &Record, delimiter: u8) {
+        let mut preamble = std::mem::take(&mut self.preamble);
+        let mut line_above = StringRecord::new();
+        if let Some(table) = &self.current {
+            preamble.range = preamble.range.or(table.range);
+            // Files that were joined repeat their header. The reader of the rows checks that the parts do not overlap.
+            let is_same_range = preamble.range == table.range || table.columns.iter().any(Column::has_days);
+            let is_same_title = preamble.title.is_none() || preamble.title == table.title;
+            if header.fields == table.header && is_same_title && is_same_range {
+                return;
+            }
+            if table.rows == 0 && preamble.offset.is_none() {
+                line_above.clone_from(&table.header);
+                preamble.title.clone_from(&table.title);
+            }
+        }
+        self.finish_table(preamble.offset.unwrap_or(header.start.offset));
+        self.headers += 1;
+        self.current = Some(Table {
+            delimiter,
+            header: header.fields.clone(),
+            columns: columns(&header.fields, &line_above),
+            range: preamble.range,
+            title: preamble.title,
+            start: header.start,
+            ..Table::default()
+        });
+    }
+
+    fn finish_table(&mut self, end_offset: usize) {
+        let Some(table) = self.current.take() else { return };
+        if Fit::new(&table.columns).is_some() {
+            self.tables.push(Table { end_offset, ..table });
+        } else if self.first_columns.is_empty() && table.rows > 0 {
+            self.first_columns = table.columns.into_iter().map(|column| column.name).collect();
+        }
+    }
+}
+
+/// Returns the columns of a header, with unique names. An exploration of Google Analytics repeats `Views` below the name of each segment.
+fn columns(header: &StringRecord, line_above: &StringRecord) -> Vec<Column> {
+    let mut taken = HashSet::new();
+    let mut columns = Vec::with_capacity(header.len());
+    for (at, field) in header.iter().enumerate() {
+        let is_repeated = header.iter().filter(|&other| other == field).count() > 1;
+        let above = line_above.get(at).filter(|above| is_repeated && !above.is_empty());
+        let mut name = match (shorten(field), above) {
+            (name, _) if name.is_empty() => format!("column {}", at + 1),
+            (name, Some(above)) => format!("{name} ({})", shorten(above)),
+            (name, None) => name,
+        };
+        while !taken.insert(name.clone()) {
+            name = format!("{name} ({})", at + 1);
+        }
+        columns.push(Column::new(name, field, above));
+    }
+    columns
+}
+
+fn is_value(field: &str) -> bool {
+    is_address(field) || is_number(field) || date::looks_like_day(field)
+}
+
+/// Reports if a field is a number, a percentage, a time, or a date in digits.
+fn is_number(field: &str) -> bool {
+    field.contains(|letter: char| letter.is_ascii_digit()) && !field.contains(char::is_alphabetic)
+}
