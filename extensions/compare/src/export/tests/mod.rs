@@ -1,7 +1,13 @@
 //! Exports as products and spreadsheets write them.
 
+mod choices;
+mod files;
+mod products;
+
 use super::*;
+use flate2::write::DeflateEncoder;
 use proptest::prelude::*;
+use std::io::Write;
 
 fn try_read(bytes: &[u8]) -> Result<Export, ExportError> {
     Export::read(bytes, &Choice::default())
@@ -9,6 +15,31 @@ fn try_read(bytes: &[u8]) -> Result<Export, ExportError> {
 
 fn read(text: &str) -> Export {
     try_read(text.as_bytes()).unwrap()
+}
+
+fn refusal(bytes: impl AsRef<[u8]>) -> String {
+    try_read(bytes.as_ref()).unwrap_err().to_string()
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+/// Packs files as a stream does, with their sizes after their content.
+fn zip(files: &[(&str, &str)]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    let mut archive = rawzip::ZipArchiveWriter::new(&mut bytes);
+    for &(name, text) in files {
+        let file = archive.new_file(name).compression_method(rawzip::CompressionMethod::DEFLATE);
+        let (mut entry, config) = file.start().unwrap();
+        let mut writer = config.wrap(DeflateEncoder::new(&mut entry, flate2::Compression::fast()));
+        writer.write_all(text.as_bytes()).unwrap();
+        let (encoder, descriptor) = writer.finish().unwrap();
+        encoder.finish().unwrap();
+        entry.finish(descriptor).unwrap();
+    }
+    archive.finish().unwrap();
+    bytes
 }
 
 /// Returns the rows as `day page views visitors`.
@@ -160,6 +191,22 @@ proptest! {
         let _ = try_read(&bytes);
         let _ = try_read(&[b"date,page,views\n", bytes.as_slice()].concat());
     }
+
+    #[test]
+    fn any_table_is_an_export_or_an_error(
+        text in "(date|page|views|Segment|All Users|/é|7|20261221|3/4/2026|# |\"|,|,|;|\n|\n|\r){0,60}",
+    ) {
+        let _ = try_read(text.as_bytes());
+    }
+
+    #[test]
+    fn a_damaged_zip_file_gives_the_same_rows_or_an_error(at: prop::sample::Index, byte: u8) {
+        let mut bytes = zip(&[("pages.csv", "page,views\n/a,1234\n")]);
+        *at.get_mut(&mut bytes) = byte;
+        if let Ok(export) = try_read(&bytes) {
+            prop_assert_eq!(rows(&export), ["- /a 1234 -"]);
+        }
+    }
 }
 
 #[test]
@@ -167,5 +214,72 @@ fn a_column_past_the_limit_is_not_found() {
     for (commas, is_found) in [(records::MAX_COLUMNS - 1, true), (records::MAX_COLUMNS, false)] {
         let gap = ",".repeat(commas);
         assert_eq!(try_read(format!("page{gap}views\n/a{gap}7\n").as_bytes()).is_ok(), is_found);
+    }
+}
+
+#[test]
+fn no_kind_of_bad_line_loses_a_neighbour() {
+    let long = "a".repeat(100_000);
+    for (line, reason) in [
+        ("2026-12-20,\"/b,2", "quotation mark is not closed"),
+        ("yesterday,home,many", "\"yesterday\" is not a day"),
+        ("n/a", "the page is missing"),
+        ("2026-12-20,/b,1,234", "has 4 fields, and the header 3"),
+        ("2026-12-20,/b", "views: the number is missing"),
+        (&long, "more than 64 KiB"),
+    ] {
+        for end in ["\n", "\r\n", "\r"] {
+            let lines = [
+                "date,page,views",
+                "2026-12-20,/a,1",
+                "",
+                line,
+                "2026-12-20,\"/c\",3",
+                "# note",
+                "2026-12-20,/d,4",
+            ];
+            let export = read(&lines.join(end));
+            assert_eq!(
+                rows(&export),
+                ["2026-12-20 /a 1 -", "2026-12-20 /c 3 -", "2026-12-20 /d 4 -"],
+                "{reason}"
+            );
+            assert_eq!((export.bad_lines, export.problems[0].line), (1, 4), "{reason}");
+            assert!(export.problems[0].reason.contains(reason), "{:?}", export.problems);
+        }
+    }
+}
+
+#[test]
+fn a_quoted_field_may_have_several_lines() {
+    let export = read("title,page,views\r\n\"A \"\"b\"\"\r\nc\",/a,1\r\nd,/b,many\r\n");
+    assert_eq!((rows(&export), export.problems[0].line), (vec!["- /a 1 -".to_owned()], 4));
+}
+
+#[test]
+fn two_rows_with_the_largest_number_and_two_views_are_refused() {
+    for count in ["18446744073709551615", "18446744073709551616", "4000000001"] {
+        let error = refusal(format!("date,page,views\n2026-12-20,/a,{count}\n2026-12-20,/a,2\n"));
+        assert!(error.starts_with(&format!("line 2: views: \"{count}\" is more than 4000000000")), "{error}");
+    }
+    assert!(refusal("page,views,visitors\n/a,1,4000000001\n").starts_with("line 2: visitors:"));
+}
+
+#[test]
+fn addresses_keep_their_queries_for_the_rules_of_the_site() {
+    let export = read("page,views\n/,10\n/?p=17,50\n/?p=18,40\n");
+    assert_eq!(rows(&export), ["- / 10 -", "- /?p=17 50 -", "- /?p=18 40 -"]);
+}
+
+#[test]
+fn three_years_of_history_are_read_with_their_first_and_last_day() {
+    let export = read("date,page,views\n2026-12-20,/a,1\n2023-12-21,/a,2\n");
+    assert_eq!(export.days(), Some((Date::constant(2023, 12, 21), Date::constant(2026, 12, 20))));
+}
+
+#[test]
+fn a_sum_is_skipped_in_any_language() {
+    for sum in ["Total général", "Yhteensä"] {
+        assert_eq!(rows(&read(&format!("page,views\n/a,1\n/b,2\n{sum},3\n"))), ["- /a 1 -", "- /b 2 -"]);
     }
 }
