@@ -210,17 +210,21 @@ fn days_before_the_first_view_are_imported_once_and_apart_from_views() {
     export.extend((0..100).map(|page| format!("2026-12-07,/{page},1,1\n")));
     std::fs::write(&file, export + "2026-12-06,/b,1.2k,\n").unwrap();
     let import = || node.compare(&[file.to_str().unwrap(), "--import"]);
+    let preview = stdout(&node.compare(&[
+        file.to_str().unwrap(),
+        "--import",
+        "--dry-run",
+        "--column",
+        "views=visitors",
+    ]));
+    assert!(preview.starts_with("would import from CSV, 2026-12-06 to 2026-12-07: 104 views"), "{preview}");
     let text = stdout(&import());
     assert!(text.starts_with("imported from CSV, 2026-12-06 to 2026-12-07: 110 views"), "{text}");
     let none = node.compare(&[file.to_str().unwrap(), "--import", "--to", "2026-12-06"]);
     assert!(stderr(&none).contains("nothing is imported"), "{}", stderr(&none));
     let again = import();
     assert!(stderr(&again).contains("line 104: views"), "{}", stderr(&again));
-    assert!(
-        again.status.success() && stderr(&again).contains("101 of 101 pages and days had been"),
-        "{}",
-        stderr(&again)
-    );
+    assert!(again.status.success() && stderr(&again).contains("were imported before"), "{}", stderr(&again));
 
     let days = ["--from", "2026-12-06", "--to", "2026-12-09", "--granularity", "1d", "--json"];
     let query =

@@ -50,6 +50,7 @@ pub use output::readable::{isolated, readable_url};
 pub use output::stored_event_csv::events_to_csv;
 pub use output::stored_event_json::{events_to_json, stored_event_to_json};
 pub use query::{AnswerError, RefreshCache};
+pub use screen::is_lasting;
 pub use tidemark_server::http_error::ApiError;
 
 use crate::api::http::AppState;

@@ -28,7 +28,7 @@ const COMMON_FLAGS: [(&str, &str); 15] = [
     ("edge", "sites to listen spool trusted-proxies geo visitor tls tokens ca token-file config"),
     ("query", "site by measure since from to granularity where top all versus json csv at token-file"),
     ("watch", "site by measure since granularity where top versus every json csv at token-file"),
-    ("compare", "site from-api api-key-file with from to since import json csv at token-file"),
+    ("compare", "site from-api api-key-file with from to since import dry-run json csv at token-file"),
     ("import", "site log-format host timezone keep-query skip-old json node token-file"),
     ("replay", "site speed keep-time format log-format json node token-file"),
     ("loadgen", "rate for ramp find-max queries subscribers verify html json node at token-file"),

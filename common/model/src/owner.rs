@@ -1,4 +1,4 @@
-//! Settings that owners change while the cluster runs: sites, people, tokens, mails and corrections.
+//! Settings that owners change while the cluster runs: sites, people, tokens, mails, corrections and imports.
 //!
 //! Their rules span several records. A link works once, and two owners who remove each other must not both succeed. So all records are one
 //! numbered version, which a change replaces as a whole:
@@ -10,6 +10,7 @@
 pub mod change;
 pub mod copies;
 pub mod correction;
+pub mod import;
 pub mod links;
 #[cfg(test)]
 mod tests;
@@ -159,6 +160,12 @@ impl Settings {
                         records.push(position);
                     }
                 }
+                Some(Content::Import(import)) => {
+                    for site in [only_site(record), ALL_SITES] {
+                        let (wire, _) = by_site.entry(site).or_default();
+                        wire.hidden.extend(import::hidden_events(only_site(record), import));
+                    }
+                }
                 Some(Content::Site(site)) => {
                     timezones.extend(record.sites.first().cloned().zip(site.timezone.parse().ok()))
                 }
@@ -218,7 +225,7 @@ impl Settings {
         self.corrections.get(site).map(|corrections| corrections.parsed.clone()).unwrap_or_default()
     }
 
-    /// Returns their records.
+    /// Returns the records of those that owners have made. Imports hide further events.
     pub fn correction_records(
         &self,
         site: &str,

@@ -3,7 +3,7 @@
 use crate::admission::{MemoryError, Reader};
 use crate::api::http::{AppState, MailedLink};
 use crate::cluster::fanout::Deadline;
-use crate::cluster::notes::{exchange_deliveries, exchange_goals};
+use crate::cluster::notes::{self, exchange_deliveries, exchange_goals};
 use crate::query::{AnswerError, RefreshCache};
 use axum::Router;
 use bytes::Bytes;
@@ -18,7 +18,9 @@ use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::owner::Settings;
+use tidemark_model::owner::change::Refusal;
 use tidemark_proto::v1;
+use tidemark_proto::v1::admin_client::AdminClient;
 use tidemark_server::access::{Access, Caller};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::{RequestBody, RequestBodyError};
@@ -209,6 +211,28 @@ impl CoordinatorApi {
     /// Returns the settings of owners; `None` until a node has read them.
     pub fn settings(&self) -> Option<Arc<Settings>> {
         Some(Arc::clone(&self.0.peers.settings.known()?.settings))
+    }
+
+    /// Applies a change to the newest settings, and stores the result. Checks no rights.
+    ///
+    /// # Errors
+    /// If the change is refused, or the store does not answer.
+    pub async fn change_settings<T>(
+        &self,
+        change: impl Fn(&mut v1::OwnerSettings) -> Result<T, Refusal>,
+    ) -> Result<T, ApiError> {
+        let apply = |version: &mut _| change(version).map_err(super::http::refused);
+        crate::cluster::settings::change(&self.0.peers, self.0.queries.unique_name(), apply).await
+    }
+
+    /// Returns the oldest time of an imported day that nodes accept.
+    ///
+    /// # Errors
+    /// If no node answers.
+    pub fn imports_since(&self) -> BoxFuture<'_, Result<EventTime, ApiError>> {
+        let ask = |link, request| async move { AdminClient::new(link).placement(request).await };
+        let asking = notes::call(&self.0.peers, "the limits for imports", v1::PlacementRequest {}, ask);
+        Box::pin(async move { Ok(EventTime::from_unix_ms(asking.await?.imports_since_ms)) })
     }
 
     /// Uses up the secret of a link, and returns a token of its person. A person without a name gets this one. The address may be empty.

@@ -27,7 +27,8 @@ mod usual;
 
 pub(crate) use asker::Asker;
 pub(crate) use checked::{CheckedQuery, LiveQuery};
-pub(crate) use past::{Loaded, is_lasting};
+pub(crate) use past::Loaded;
+pub use past::is_lasting;
 pub(crate) use references::{Reference, source_failed};
 pub(crate) use stamps::PastStamps;
 

@@ -32,7 +32,7 @@ pub(crate) struct Loaded<T> {
 }
 
 /// Returns true if an answer lasts as long as the events of its range. Stamps say nothing about other regions.
-pub(crate) fn is_lasting(facts: &v1::Facts) -> bool {
+pub fn is_lasting(facts: &v1::Facts) -> bool {
     facts.instead_of.is_empty()
         && facts.missing.iter().all(|gap| matches!(gap.cause(), Cause::NotKept | Cause::WholeDaysOnly))
 }

@@ -28,6 +28,7 @@ use fields::wrong;
 use futures::future::{join, join_all};
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
+use tidemark_model::data::web::canonical::NO_PAGE;
 use tidemark_server::access::Requirement;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::net::maybe_tls_stream::PeerInfo;
@@ -43,9 +44,6 @@ const REASON: HeaderName = HeaderName::from_static("x-tidemark-reason");
 
 /// Most bytes in all copies of the texts that the events of a request share: 8 KiB for each of the most events.
 const MAX_COPIED_BYTES: usize = EdgeConfig::MAX_EVENTS * (8 << 10);
-
-/// URL of events that happened on no page, such as the purchases that a server reports.
-const NO_PAGE: &str = "/(no-page)";
 
 /// Remedy for an event whose site is not known.
 const TAKES_PAGE: &str = "the address of a page, like https://example.com/";

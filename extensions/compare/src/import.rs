@@ -1,79 +1,35 @@
-//! Days of another product as events: one for each page and day.
-//!
-//! No day may count twice. So an import ends before the site's first own view, and leaves out the pages and days that an earlier one has.
-//! Each import has a kind of its own, by which an owner can hide it. A corrected file then takes its place.
+//! Rows of an export that an [import](tidemark_model::owner::import) stores, and their events.
 //!
 //! Imported numbers have measures of their own, so no number that Tidemark counted includes them.
 
-use crate::export::{Date, Export};
+use crate::export::{Date, ExportRow};
 use crate::page::Spelling;
-use crate::{Coordinator, Numbers, NumbersError, Request};
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
+use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::correction::{IMPORTED_VIEWS, import_kind};
+use tidemark_model::data::web::canonical::NO_PAGE;
+use tidemark_model::owner::import::{IMPORTED_VIEWS, import_kind, time_of_day};
 use tidemark_model::query::corrections::Corrections;
+use tidemark_proto::v1;
+use xxhash_rust::xxh3::Xxh3;
 
-/// Measures that the cluster needs, with their definitions.
-pub(crate) const MEASURES: [(&str, &str); 2] = [
-    (IMPORTED_VIEWS, "imported_views=sum(imported_views)"),
-    ("imported_visitors", "imported_visitors=sum(imported_visitors)"),
-];
-/// Events of a post.
-const BATCH: usize = 500;
-
-/// Views and visitors by day and page.
-type PageDays = BTreeMap<(Date, String), (u64, u64)>;
-
-/// Part of an export that is to be stored.
-#[derive(Debug)]
-pub struct Import {
-    /// First and last day.
-    pub range: (Date, Date),
-    /// Kind of the events.
-    pub kind: String,
-    /// Views of these days, with those that were imported before.
-    pub views: u64,
-    /// Rows of the export that are outside of these days.
-    pub later_rows: usize,
-    /// False if no correction can [hide](Self::check_visible) these days.
-    pub is_corrected: bool,
-    /// Changes only after an import was hidden. So two runs of one file at the same time send the same ids, which count once.
-    id_prefix: String,
-    site: String,
-    product: &'static str,
-    timezone: TimeZone,
-    new: Vec<((Date, String), (u64, u64))>,
-    known: u64,
-}
-
-/// Numbers of pages and days, by their fate.
-#[derive(Debug, Default)]
-pub struct Outcome {
-    /// Stored now.
-    pub stored: u64,
-    /// Views of those.
-    pub views: u64,
-    /// Imported before. They stay as they were.
-    pub known: u64,
-    /// Refused by the cluster.
-    pub rejected: u64,
-    first_rejected: Option<String>,
-}
+/// Measures that the cluster needs.
+const MEASURES: [&str; 2] = [IMPORTED_VIEWS, "imported_visitors"];
+/// Events of a post. With the longest URLs, it has 2 MiB.
+const BATCH: usize = 1_000;
 
 /// Checks that a cluster can store imports.
 ///
 /// # Errors
 /// The remedy for a schema of the user's own that lacks the measures.
-pub fn check_measures(has_measure: impl Fn(&str) -> bool) -> Result<(), String> {
-    let missing = Vec::from_iter(
-        MEASURES.iter().filter(|(name, _)| !has_measure(name)).map(|(_, definition)| *definition),
-    );
+pub(crate) fn check_measures(has_measure: impl Fn(&str) -> bool) -> Result<(), String> {
+    let missing = MEASURES.into_iter().filter(|name| !has_measure(name));
+    let missing = Vec::from_iter(missing.map(|name| format!("{name}=sum({name})")));
     if missing.is_empty() {
         return Ok(());
     }
@@ -83,94 +39,141 @@ pub fn check_measures(has_measure: impl Fn(&str) -> bool) -> Result<(), String> 
     ))
 }
 
+/// Days that can be imported.
+#[derive(Clone, Debug)]
+pub(crate) struct Limits {
+    /// Days that the request names.
+    pub(crate) wanted: Range<Date>,
+    /// First day that the cluster keeps.
+    pub(crate) oldest: Date,
+    /// First day with views of the site's own, or today.
+    pub(crate) end: Date,
+}
+
+/// Rows that are not imported, and their views.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct LeftOut {
+    pub(crate) rows: u64,
+    views: u64,
+}
+
+/// Part of an export that is to be stored.
+#[derive(Debug)]
+pub(crate) struct Import {
+    site: String,
+    product: String,
+    /// One for each day and address, ascending. There is at least one.
+    rows: Vec<ExportRow>,
+    pub(crate) first_day: Date,
+    pub(crate) last_day: Date,
+    /// Time of the events after midnight in UTC.
+    time_of_day: Duration,
+    timezone: Timezone,
+    pub(crate) old: LeftOut,
+    pub(crate) later: LeftOut,
+    /// Sentences on what does not count as the file has it.
+    pub(crate) notes: Vec<String>,
+}
+
 impl Import {
-    /// Chooses the pages and days.
+    /// Chooses the rows. It works in place, because they can take much of the caller's memory.
     ///
     /// # Errors
-    /// If no day is left, or a query fails.
-    pub async fn plan<C: Coordinator>(
-        coordinator: &C,
-        request: &Request,
-        export: &Export,
-        now: EventTime,
-    ) -> Result<Self, NumbersError<C::Error>> {
-        let first = Numbers::first_day(coordinator, request, export).await?;
-        let timezone = TimeZone::get(&first.timezone).unwrap_or(TimeZone::UTC);
-        let today =
-            timezone.to_datetime(Timestamp::from_millisecond(now.as_unix_ms()).unwrap_or_default()).date();
-        let end =
-            request.to.and_then(|to| to.tomorrow().ok()).unwrap_or(Date::MAX).min(first.day.unwrap_or(today));
-        let days = request.from.unwrap_or(Date::MIN)..end;
-        let pages = page_days(export, &request.site, &days);
-        let all_days = || pages.keys().map(|(day, _)| *day);
-        let range = all_days().next().zip(all_days().next_back()).ok_or(NumbersError::NothingToImport)?;
-        let earlier = Numbers::earlier_imports(coordinator, request, range, today).await?;
-        let views = pages.values().map(|(views, _)| views).sum();
-        let (known, new): (Vec<_>, _) = pages.into_iter().partition(|(page, _)| earlier.pages.contains(page));
-        Ok(Self {
-            range,
-            kind: import_kind(earlier.last.saturating_add(1)),
-            id_prefix: import_kind(earlier.last_hidden.saturating_add(1)),
-            views,
-            later_rows: export
-                .rows
-                .iter()
-                .filter(|row| row.day.is_some_and(|day| !days.contains(&day)))
-                .count(),
-            is_corrected: earlier.is_corrected,
-            site: request.site.clone(),
-            product: export.product,
-            timezone,
-            new,
-            known: known.len() as u64,
-        })
+    /// The reason why no row is left.
+    pub(crate) fn new(
+        site: &str,
+        product: &str,
+        mut rows: Vec<ExportRow>,
+        limits: &Limits,
+        timezone: Timezone,
+    ) -> Result<Self, String> {
+        rows.retain(|row| row.day.is_some_and(|day| limits.wanted.contains(&day)));
+        let earliest = rows.iter().filter_map(|row| row.day).min().unwrap_or(limits.oldest);
+        let old = remove(&mut rows, |day| day < limits.oldest);
+        let later = remove(&mut rows, |day| day >= limits.end);
+        let mut notes = Vec::from_iter(old.describe(&too_old(earliest, limits.oldest)));
+        notes.extend(
+            later.describe(&format!("from {} on, because Tidemark counts these days itself", limits.end)),
+        );
+
+        let spelling = Spelling::with_all_parameters(site);
+        for row in &mut rows {
+            // Nodes remove the parameters that the site does not keep.
+            let without_query = || spelling.url(row.page.split('?').next()?);
+            row.page = spelling.url(&row.page).or_else(without_query).unwrap_or_else(|| NO_PAGE.to_owned());
+        }
+        rows.sort_unstable_by(|a, b| (a.day, &a.page).cmp(&(b.day, &b.page)));
+        rows.dedup_by(|row, kept| {
+            let is_same = (row.day, &row.page) == (kept.day, &kept.page);
+            if is_same {
+                kept.views += row.views;
+                kept.visitors = Some(kept.visitors.unwrap_or(0) + row.visitors.unwrap_or(0));
+            }
+            is_same
+        });
+        let without_page: u64 = rows.iter().filter(|row| row.page == NO_PAGE).map(|row| row.views).sum();
+        if without_page > 0 {
+            notes.push(format!("Views without a page count for their day: {}.", thousands(without_page)));
+        }
+        let day = |row: Option<&ExportRow>| row?.day;
+        let Some((first_day, last_day)) = day(rows.first()).zip(day(rows.last())) else {
+            return Err(format!(
+                "the export has no day that can be stored, so nothing is imported. {}",
+                notes.join(" ")
+            )
+            .trim_end_matches([' ', '.'])
+            .to_owned());
+        };
+        let time_of_day = time_of_day(&timezone, midnight(first_day), midnight(last_day));
+        let [site, product] = [site, product].map(str::to_owned);
+        Ok(Self { site, product, rows, first_day, last_day, time_of_day, timezone, old, later, notes })
     }
 
-    /// Hands each body for `POST /v1/events` to `post`, which returns the reply. All events have ids, so it may retry.
-    ///
-    /// # Errors
-    /// The first one of `post`. Another import of the same file stores the rest.
-    pub async fn store<E, F: Future<Output = Result<Value, E>>>(
-        &self,
-        post: impl Fn(String) -> F,
-    ) -> Result<Outcome, E> {
-        let mut outcome = Outcome { known: self.known, ..Outcome::default() };
-        for batch in self.new.chunks(BATCH) {
-            let events =
-                Value::from_iter(batch.iter().map(|((day, url), numbers)| self.event(*day, url, *numbers)));
-            let reply = post(events.to_string()).await?;
-            let rejected = reply["rejected"].as_array().map_or(&[][..], Vec::as_slice);
-            for (index, ((day, url), (views, _))) in batch.iter().enumerate() {
-                if let Some(rejection) = rejected.iter().find(|rejection| rejection["index"] == index) {
-                    let reason = rejection["reason"].as_str().unwrap_or_default();
-                    outcome.rejected += 1;
-                    outcome
-                        .first_rejected
-                        .get_or_insert_with(|| format!("({reason}), first {} on {day}", quoted(url)));
-                } else {
-                    outcome.stored += 1;
-                    outcome.views += views;
-                }
-            }
+    /// Returns the number of pages and days.
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    fn time(&self, day: Option<Date>) -> EventTime {
+        midnight(day.unwrap_or(self.first_day)).plus(self.time_of_day)
+    }
+
+    /// Returns its record, without what depends on other imports.
+    pub(crate) fn record(&self) -> v1::Import {
+        let mut digest = Xxh3::new();
+        for row in &self.rows {
+            let numbers =
+                [self.time(row.day).as_unix_ms().cast_unsigned(), row.views, row.visitors.unwrap_or(0)];
+            digest.update(numbers.map(u64::to_le_bytes).as_flattened());
+            digest.update(row.page.as_bytes());
         }
-        Ok(outcome)
+        let start = |day| self.timezone.time_of_local(midnight(day)).as_unix_ms();
+        v1::Import {
+            from_ms: start(self.first_day),
+            to_ms: start(self.last_day.tomorrow().unwrap_or(self.last_day)),
+            first_ms: self.time(Some(self.first_day)).as_unix_ms(),
+            last_ms: self.time(Some(self.last_day)).as_unix_ms(),
+            product: self.product.clone(),
+            views: self.rows.iter().map(|row| row.views).sum(),
+            digest: digest.digest(),
+            ..v1::Import::default()
+        }
     }
 
     /// Checks that all events would count under the corrections of their site.
     ///
     /// # Errors
     /// The first page and day that would not, with the remedy.
-    pub fn check_visible(&self, corrections: &Corrections) -> Result<(), String> {
-        for pages in self.new.chunk_by(|((day, _), _), ((next, _), _)| day == next) {
-            let ((day, _), _) = pages[0];
-            let time = EventTime::from_unix_ms(self.noon(day).as_millisecond());
+    pub(crate) fn check_visible(&self, number: u32, corrections: &Corrections) -> Result<(), String> {
+        let kind = import_kind(number);
+        for rows in self.rows.chunk_by(|row, next| row.day == next.day) {
+            let time = self.time(rows[0].day);
             for hidden in corrections.hidden().iter().filter(|hidden| hidden.times.contains(&time)) {
-                if let Some(((_, url), _)) =
-                    pages.iter().find(|((_, url), _)| hidden.include_bare(&self.kind, url))
-                {
+                if let Some(row) = rows.iter().find(|row| hidden.include_bare(&kind, &row.page)) {
                     return Err(format!(
-                        "a correction would leave out {} on {day}: undo it first under Settings, or take such rows out of the export",
-                        quoted(url)
+                        "a correction would leave out {} on {}: undo it first under Settings, or take such rows out of the export",
+                        quoted(&row.page),
+                        row.day.unwrap_or(self.first_day)
                     ));
                 }
             }
@@ -178,87 +181,112 @@ impl Import {
         Ok(())
     }
 
-    /// Noon belongs to the same day in the time zones nearby, if that of the site changes.
-    fn noon(&self, day: Date) -> Timestamp {
-        self.timezone.to_timestamp(day.at(12, 0, 0, 0)).unwrap_or(Timestamp::MIN)
+    /// Returns the bodies for `POST /v1/events`.
+    pub(crate) fn posts(&self, number: u32) -> impl Iterator<Item = String> {
+        let kind = import_kind(number);
+        self.rows
+            .chunks(BATCH)
+            .map(move |rows| Value::from_iter(rows.iter().map(|row| self.event(&kind, row))).to_string())
     }
 
-    fn event(&self, day: Date, url: &str, (views, visitors): (u64, u64)) -> Value {
+    fn event(&self, kind: &str, row: &ExportRow) -> Value {
         json!({
             "site": self.site,
-            "url": url,
-            "kind": self.kind,
-            "id": format!("{} {day} {url}", self.id_prefix),
-            "time": self.noon(day).to_string(),
-            "values": { "imported_views": views, "imported_visitors": visitors },
+            "url": row.page,
+            "kind": kind,
+            "time": self.time(row.day).to_string(),
+            "values": { "imported_views": row.views, "imported_visitors": row.visitors.unwrap_or(0) },
             "properties": { "product": self.product },
         })
     }
 }
 
-impl Outcome {
-    /// Describes what the cluster has refused, with the remedy.
-    pub fn rejection(&self) -> Option<String> {
-        let first = self.first_rejected.as_ref()?;
-        let count = thousands(self.rejected);
-        Some(format!(
-            "{count} pages and days were rejected {first}: for old days, nodes need a longer --accept-late and --keep-days"
-        ))
+impl LeftOut {
+    fn describe(self, reason: &str) -> Option<String> {
+        let [rows, views] = [(self.rows, "row"), (self.views, "view")]
+            .map(|(count, noun)| format!("{} {noun}{}", thousands(count), if count == 1 { "" } else { "s" }));
+        (self.rows > 0).then(|| format!("Left out: {rows} with {views} {reason}."))
     }
 }
 
-fn page_days(export: &Export, site: &str, days: &Range<Date>) -> PageDays {
-    let spelling = Spelling::of(site, std::iter::empty());
-    let mut pages = PageDays::new();
-    for row in &export.rows {
-        let Some(day) = row.day.filter(|day| days.contains(day)) else { continue };
-        // The cluster rejects an invalid address, and the outcome then names it.
-        let url = spelling.url(&row.page).unwrap_or_else(|| row.page.clone());
-        let (views, visitors) = pages.entry((day, url)).or_default();
-        *views += row.views;
-        *visitors += row.visitors.unwrap_or(0);
+fn too_old(earliest: Date, oldest: Date) -> String {
+    let days = earliest.duration_until(oldest).as_hours() / 24;
+    format!(
+        "before {oldest}, because the server accepts no older days. To keep them, raise its setting keep_days by {days} days or more, and \
+         accept_late if that is set. Then import the file again"
+    )
+}
+
+fn remove(rows: &mut Vec<ExportRow>, is_left_out: impl Fn(Date) -> bool) -> LeftOut {
+    let mut left_out = LeftOut::default();
+    for row in rows.extract_if(.., |row| row.day.is_some_and(&is_left_out)) {
+        left_out.rows += 1;
+        left_out.views += row.views;
     }
-    pages
+    left_out
+}
+
+/// Returns the start of a date in UTC.
+fn midnight(day: Date) -> EventTime {
+    let start = TimeZone::UTC.to_timestamp(day.into()).unwrap_or_default();
+    EventTime::from_unix_ms(start.as_millisecond())
+}
+
+/// Returns the date of a moment in a zone.
+pub(crate) fn date(timezone: &Timezone, time: EventTime) -> Date {
+    Date::constant(1970, 1, 1).saturating_add(jiff::SignedDuration::from_hours(24 * timezone.date(time)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_page_has_one_event_per_day_before_the_end() {
-        let export = "date,page,views,visitors\n2024-05-02,/a,1,1\n2024-05-01,/a,3,2\n2024-05-01,/a,4,\n2024-05-03,/a,9,9\n";
-        let days = Date::constant(2024, 5, 1)..Date::constant(2024, 5, 3);
-        let pages = page_days(&Export::read(export.as_bytes()).unwrap(), "example.com", &days);
-        assert_eq!(Vec::from_iter(pages.into_values()), [(7, 2), (1, 1)]);
+    fn import(rows: &[(i8, &str, u64)]) -> Result<Import, String> {
+        let day = |day| Date::constant(2024, 5, day);
+        let rows = rows.iter().map(|&(at, page, views)| ExportRow {
+            day: Some(day(at)),
+            page: page.to_owned(),
+            views,
+            visitors: None,
+        });
+        let limits = Limits { wanted: Date::MIN..Date::MAX, oldest: day(10), end: day(20) };
+        Import::new("example.com", "CSV", rows.collect(), &limits, "Asia/Tokyo".parse().unwrap())
     }
 
-    #[tokio::test]
-    async fn an_event_lies_at_noon_and_a_rejected_one_is_named() {
-        let day = Date::constant(2024, 5, 1);
-        let import = Import {
-            range: (day, day),
-            kind: import_kind(1),
-            id_prefix: import_kind(1),
-            views: 9,
-            later_rows: 0,
-            is_corrected: false,
-            site: "example.com".to_owned(),
-            product: "CSV",
-            timezone: TimeZone::get("Asia/Tokyo").unwrap(),
-            new: vec![((day, "/a".to_owned()), (4, 0)), ((day, "/b".to_owned()), (5, 1))],
-            known: 0,
-        };
-        let first = json!({
-            "site": "example.com", "url": "/a", "kind": "imported", "id": "imported 2024-05-01 /a", "time": "2024-05-01T03:00:00Z",
-            "values": { "imported_views": 4, "imported_visitors": 0 }, "properties": { "product": "CSV" },
-        });
-        let post = |body: String| {
-            assert_eq!(serde_json::from_str::<Value>(&body).unwrap()[0], first);
-            async { Ok::<_, ()>(json!({ "rejected": [{ "index": 1, "reason": "too_late" }] })) }
-        };
-        let outcome = import.store(post).await.unwrap();
-        assert_eq!((outcome.stored, outcome.views, outcome.rejected), (1, 4, 1));
-        assert!(outcome.rejection().unwrap().contains(r#"(too_late), first "/b" on 2024-05-01"#));
+    #[test]
+    fn each_view_is_stored_once_or_named_as_left_out() {
+        let long = format!("/b?x={}", "a".repeat(3_000));
+        let rows = [
+            (19, "/a", 1),
+            (10, "example.com/a", 3),
+            (10, "/a", 4),
+            (10, "", 50),
+            (10, &long, 2),
+            (20, "/a", 9),
+            (3, "/a", 1),
+        ];
+        let import = import(&rows).unwrap();
+        let events: Value = serde_json::from_str(&import.posts(2).next().unwrap()).unwrap();
+        let events = events.as_array().unwrap().iter();
+        let events = Value::from_iter(
+            events.map(|event| json!([event["time"], event["url"], event["values"]["imported_views"]])),
+        );
+        let [first, last] = ["2024-05-10T10:30:00Z", "2024-05-19T10:30:00Z"];
+        assert_eq!(
+            events,
+            json!([[first, NO_PAGE, 50], [first, "/a", 7], [first, "/b", 2], [last, "/a", 1]])
+        );
+        assert_eq!(import.record().views, 60);
+        assert_eq!(EventTime::from_unix_ms(import.record().to_ms).to_string(), "2024-05-19T15:00:00Z");
+        for (note, part) in
+            import.notes.iter().zip(["keep_days by 7 days", "1 row with 9 views from 2024-05-20", "day: 50."])
+        {
+            assert!(note.contains(part), "{note}");
+        }
+    }
+
+    #[test]
+    fn an_export_without_a_day_to_store_is_refused_with_the_reason() {
+        assert!(import(&[(3, "/a", 1)]).unwrap_err().contains("accepts no older days"));
     }
 }

@@ -14,15 +14,17 @@ pub mod api;
 pub mod clusters;
 pub mod comparison;
 pub mod export;
-pub mod import;
+mod import;
 pub mod numbers;
 mod page;
 pub mod report;
 mod route;
+mod upload;
 mod zone;
 
 pub use comparison::{Cause, CauseKind, Comparison, Counts, PageDay};
 pub use export::{Export, ExportError, Problem};
 pub use numbers::{AnswerError, Coordinator, CountedElsewhere, Numbers, NumbersError, Request};
 pub use route::CompareRoute;
+pub use upload::{MAX_UPLOAD_BYTES, UPLOAD_COLUMNS, to_uploads};
 pub use zone::zone_title;

@@ -3,15 +3,12 @@
 //! Other products count days in the time zone of their account. `zone` finds it.
 
 use crate::export::{Date, Export};
-use crate::import::MEASURES;
 use crate::zone::{Hours, MIN_DAYS, MIN_HOURLY_DAYS, fits_better, zone_of_hours};
 use jiff::ToSpan as _;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::owner::correction::{import_kind, import_number};
-use tidemark_model::query::KIND;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::export::{PageOutcome, PageTooLarge, Pages};
 use tidemark_proto::v1;
@@ -19,8 +16,6 @@ use v1::value::Kind;
 
 /// Most rows per query. Each has a page and a day.
 pub(crate) const MAX_ROWS: usize = 1_000_000;
-/// Most pages and days that earlier imports have: those of two of the largest exports.
-const MAX_IMPORTED_ROWS: usize = 4_000_000;
 /// Days whose hours are compared to find the time zone. Hours exist as long as five-minute rows.
 const HOURLY_DAYS: i64 = 8;
 /// Zone that most products use by default.
@@ -53,12 +48,6 @@ pub enum NumbersError<E> {
     /// Follow the message of the error.
     #[error("{0}")]
     Failed(E),
-    /// Export a row per day and page.
-    #[error("the export has no row per day and page: choose one with a column of dates")]
-    NoDailyRows,
-    /// Export earlier days.
-    #[error("no day of the export is before the site's first view: nothing is imported")]
-    NothingToImport,
     /// Name the range.
     #[error("the export has no days: give its first and last day with --from and --to")]
     NoDays,
@@ -73,9 +62,6 @@ pub enum NumbersError<E> {
     /// Compare fewer days.
     #[error("the site has more than {0} rows of pages and days in this range: compare fewer days")]
     TooManyRows(usize),
-    /// Repeat it when all nodes answer.
-    #[error("a part of the cluster does not answer: try again later, and see tidemark doctor")]
-    Incomplete,
     /// Compare fewer days.
     #[error(transparent)]
     PageTooLarge(#[from] PageTooLarge),
@@ -127,26 +113,6 @@ pub struct NumbersRow {
     pub bots: u64,
 }
 
-pub(crate) struct EarlierImports {
-    /// Number of the last one; 0 if there is none.
-    pub(crate) last: u32,
-    /// The same among those that an owner has left out.
-    pub(crate) last_hidden: u32,
-    /// True if a correction hides events of the range, or around it.
-    pub(crate) is_corrected: bool,
-    /// Days and pages of the others.
-    pub(crate) pages: BTreeSet<(Date, String)>,
-}
-
-/// First day of a site.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct FirstDay {
-    /// First day with views, if there is one.
-    pub day: Option<Date>,
-    /// Time zone of the site.
-    pub timezone: String,
-}
-
 /// Tidemark's numbers for an export.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbers {
@@ -183,72 +149,6 @@ impl Numbers {
         let start = |day: Date| EventTime::parse_in(&day.to_string(), EventTime::EPOCH, &calendar).ok();
         let (from, to) = self.range?;
         Some((BucketStart::containing(start(from)?), BucketStart::containing(start(to.tomorrow().ok()?)?)))
-    }
-
-    /// Returns the first day with views, from the start of an export until now.
-    ///
-    /// # Errors
-    /// If the export has no days, or a query fails.
-    pub async fn first_day<C: Coordinator>(
-        coordinator: &C,
-        request: &Request,
-        export: &Export,
-    ) -> Result<FirstDay, NumbersError<C::Error>> {
-        let Some((from, _)) = export.days().filter(|_| export.is_daily()) else {
-            return Err(NumbersError::NoDailyRows);
-        };
-        let reader = Reader { coordinator, request, max_rows: MAX_ROWS };
-        let query =
-            v1::Query { to: "now".to_owned(), ..reader.query((from, from), "", "1d", &["views"], &[]) };
-        let table = reader.read_complete(query).await?;
-        let mut days = table.rows.iter().filter(|row| count(row, 1) > 0).filter_map(day);
-        Ok(FirstDay { day: days.next(), timezone: table.facts.timezone })
-    }
-
-    /// Returns what earlier imports have stored in a range.
-    ///
-    /// # Errors
-    /// If a query fails, or its answer is not complete.
-    pub(crate) async fn earlier_imports<C: Coordinator>(
-        coordinator: &C,
-        request: &Request,
-        range: (Date, Date),
-        today: Date,
-    ) -> Result<EarlierImports, NumbersError<C::Error>> {
-        let reader = Reader { coordinator, request, max_rows: request.max_rows.unwrap_or(MAX_IMPORTED_ROWS) };
-        let measures = MEASURES.map(|(name, _)| name);
-        let by_kind = reader.query((range.0.saturating_sub(2.years()), today), "", "all", &measures, &[KIND]);
-        let stored = reader.read(v1::Query { uncorrected: true, ..by_kind.clone() }).await?;
-        let counting = reader.read(by_kind).await?;
-        let kinds = |table: &Table| {
-            BTreeSet::from_iter(table.rows.iter().filter_map(|row| import_number(text(row, 0))))
-        };
-        let mut hidden = BTreeSet::new();
-        // The export has a moved page under its old address, as it was stored.
-        let mut query = v1::Query { uncorrected: true, ..reader.query(range, "", "1d", &measures, &["url"]) };
-        let is_corrected = !counting.facts.corrections.is_empty();
-        if is_corrected {
-            if !stored.complete || !counting.complete {
-                return Err(NumbersError::Incomplete);
-            }
-            hidden = &kinds(&stored) - &kinds(&counting);
-            let not_in = Vec::from_iter(hidden.iter().copied().map(import_kind));
-            if !not_in.is_empty() {
-                query.filters.push(v1::Filter {
-                    dimension: KIND.to_owned(),
-                    not_in,
-                    ..v1::Filter::default()
-                });
-            }
-        }
-        let rows = reader.read_complete(query).await?.rows;
-        let imported = rows.iter().filter(|row| count(row, 2) > 0 || count(row, 3) > 0);
-        Ok(EarlierImports {
-            is_corrected,
-            last: kinds(&stored).pop_last().unwrap_or(0),
-            last_hidden: hidden.pop_last().unwrap_or(0),
-            pages: imported.filter_map(|row| Some((day(row)?, text(row, 1).to_owned()))).collect(),
-        })
     }
 
     /// Queries the numbers for the days of an export.
@@ -440,10 +340,6 @@ impl<C: Coordinator> Reader<'_, C> {
             add(row, &|numbers| numbers.bots = count(row, at + 1));
         }
         Ok((rows.into_values().collect(), views.facts.rejected, views.complete && bots.complete))
-    }
-
-    async fn read_complete(&self, query: v1::Query) -> Result<Table, NumbersError<C::Error>> {
-        Some(self.read(query).await?).filter(|table| table.complete).ok_or(NumbersError::Incomplete)
     }
 
     async fn read(&self, query: v1::Query) -> Result<Table, NumbersError<C::Error>> {

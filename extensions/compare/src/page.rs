@@ -52,6 +52,10 @@ impl<'a> Spelling<'a> {
         Self { site, keep: KeepParams::parse(lines.iter().map(String::as_str)).unwrap_or_default() }
     }
 
+    pub(crate) fn with_all_parameters(site: &'a str) -> Self {
+        Self { site, keep: KeepParams::all() }
+    }
+
     /// Returns the URL under which Tidemark counts an exported address, or `None` if it is not an address.
     pub(crate) fn url(&self, page: &str) -> Option<String> {
         let with_scheme = self.with_scheme(page);

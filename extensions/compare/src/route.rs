@@ -1,12 +1,17 @@
 //! `POST /v1/compare?site=...`: compares the export of another product, which is the body, with the site's numbers.
 
 mod import;
+mod import_job;
 
-use crate::export::Date;
-use crate::{Comparison, CountedElsewhere, Export, Numbers, NumbersError, Request, report};
+use crate::export::{Choice, Date};
+use crate::{
+    Comparison, CountedElsewhere, Export, ExportError, MAX_UPLOAD_BYTES, Numbers, NumbersError, Request,
+    report,
+};
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
+use jiff::tz::TimeZone;
 use serde_json::Value;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, set_once};
@@ -27,9 +32,8 @@ use tonic::Code;
 const MAX_COMPARISONS: u64 = 3;
 /// A site may run two of them.
 const SITE_SHARE: Share = Share::sixteenths(8);
-/// Memory for a line of an export, for the same page in Tidemark, and for their comparison, without texts.
-const LINE_BYTES: usize = 256;
-const MAX_BYTES: usize = 32 << 20;
+/// Memory for the page of a row in Tidemark, and for their comparison.
+const ROW_BYTES: usize = 192;
 /// Most rows of Tidemark's numbers: pages times days.
 const MAX_ROWS: usize = 200_000;
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -47,6 +51,11 @@ const PARAMETERS: &[Field] = &[
     Field::optional("from", Text).about("First day, like `2026-12-21`."),
     Field::optional("to", Text).about("Day after the last one."),
     Field::optional("timezone", Text).about("Time zone of the export's days."),
+    Field::optional("table", Text).about("Table or segment, if the file has several."),
+    Field::optional("dateColumn", Text),
+    Field::optional("pageColumn", Text),
+    Field::optional("viewsColumn", Text),
+    Field::optional("visitorsColumn", Text).about("Empty for none."),
 ];
 
 const REPORT: Shape = Object(
@@ -97,14 +106,16 @@ async fn post(
     uri: Uri,
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
-    let mut request = parse(Pairs::of(&uri)?)?;
+    let (mut request, choice) = parse(Pairs::of(&uri)?)?;
     let has = |measure| api.schema().measure_index(measure).is_some();
     request.lacks_bots = !has("requests") || api.schema().dimension_index("device").is_none();
     request.lacks_visitors = !has("visitors");
     // Checked before the body is read.
     caller.may(Scope::Query, &request.site)?;
     let site = site_name(&request.site).into_owned();
-    let (export, held) = receive(&api, &permits, &caller, &site, body).await?;
+    let (export, held) = receive(&api, &permits, &caller, &site, choice, body).await?;
+    let export = export.map_err(|error| unreadable(&error))?;
+    let held = (held, api.reserve_memory(&site, &caller, export.rows.len().min(MAX_ROWS) * ROW_BYTES)?);
     let source = Source { api: &api, caller: &caller };
     let numbers = timeout(TIMEOUT, Numbers::read(&source, &request, &export)).await.map_err(|_| {
         ApiError::of(Code::DeadlineExceeded, "the comparison takes too long: compare fewer days", None)
@@ -136,30 +147,53 @@ async fn receive(
     permits: &Budget,
     caller: &Caller,
     site: &str,
+    mut choice: Choice,
     body: RequestBody,
-) -> Result<(Export, impl Send + Sync + use<>), ApiError> {
+) -> Result<(Result<Export, ExportError>, impl Send + Sync + use<>), ApiError> {
     let Ok(permit) = permits.reserve(&Owner::default().and("site", site, SITE_SHARE), 1) else {
         let message = format!("{} exports are being compared: retry in a moment", permits.used());
         return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
     };
-    let bytes = api.read_upload(site, caller, body, MAX_BYTES, BODY_TIMEOUT).await?;
-    let lines = bytes.iter().filter(|&&byte| byte == b'\n').count();
+    let bytes = api.read_upload(site, caller, body, MAX_UPLOAD_BYTES, BODY_TIMEOUT).await?;
+    choice.timezone = choice.timezone.or_else(|| TimeZone::get(api.calendar(site).timezone.name()).ok());
+    let (needed, bytes) = work::run_sized(bytes.len(), move || (Export::memory_bound(&bytes), bytes)).await;
+    let memory = api.reserve_memory(site, caller, needed).map_err(|error| {
+        let error = ApiError::from(error);
+        let message = "the export needs more memory than this site may use: export fewer days at once, or raise memory_budget";
+        if error.retry_after.is_some() { error } else { ApiError { message: message.to_owned(), ..error } }
+    })?;
     // Each computation holds both until it ends, even if the caller has gone.
-    let held = (permit, api.reserve_memory(site, caller, 3 * bytes.len() + lines * LINE_BYTES)?);
-    let (export, held) = work::run_sized(bytes.len(), move || (Export::read(&bytes), held)).await;
-    Ok((export.map_err(ApiError::invalid)?, held))
+    let held = (permit, memory);
+    Ok(work::run_sized(needed, move || (Export::read(&bytes, &choice), held)).await)
 }
 
-fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Request, ApiError> {
+fn unreadable(error: &ExportError) -> ApiError {
+    let is_ambiguous = matches!(error, ExportError::Ambiguous { .. });
+    let parameters = if is_ambiguous {
+        " (parameters: table, dateColumn, pageColumn, viewsColumn, visitorsColumn)"
+    } else {
+        ""
+    };
+    ApiError::invalid(format!("{error}{parameters}"))
+}
+
+fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<(Request, Choice), ApiError> {
     let [mut site, mut from, mut to, mut timezone] = [const { String::new() }; 4];
+    let mut choice = Choice::default();
     for (name, value) in pairs {
         match name.as_str() {
             "site" => set_once(&mut site, name, value)?,
             "from" => set_once(&mut from, name, value)?,
             "to" => set_once(&mut to, name, value)?,
             "timezone" => set_once(&mut timezone, name, value)?,
+            "table" => set_once(choice.table.get_or_insert_default(), name, value)?,
+            "dateColumn" => set_once(choice.date.get_or_insert_default(), name, value)?,
+            "pageColumn" => set_once(choice.page.get_or_insert_default(), name, value)?,
+            "viewsColumn" => set_once(choice.views.get_or_insert_default(), name, value)?,
+            "visitorsColumn" => set_once(choice.visitors.get_or_insert_default(), name, value)?,
             _ => {
-                let message = "is not a parameter: give site, from, to and timezone";
+                let message =
+                    "is not a parameter: give site, from, to, timezone, table, or a column like viewsColumn";
                 return Err(ApiError::invalid_field(name, message));
             }
         }
@@ -179,7 +213,9 @@ fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Request, A
     }
     let to = end.map(|end| end.yesterday().unwrap_or(end));
     let timezone = Some(timezone).filter(|timezone| !timezone.is_empty());
-    Ok(Request { site, from, to, timezone, max_rows: Some(MAX_ROWS), ..Request::default() })
+    let unknown = |_| ApiError::invalid_field("timezone", "is not a time zone: give one like Europe/Berlin");
+    choice.timezone = timezone.as_deref().map(TimeZone::get).transpose().map_err(unknown)?;
+    Ok((Request { site, from, to, timezone, max_rows: Some(MAX_ROWS), ..Request::default() }, choice))
 }
 
 /// Answers the queries of a comparison with the rights of its caller.
@@ -214,7 +250,7 @@ mod tests {
     use super::*;
 
     fn parsed(query: &str) -> Result<Request, ApiError> {
-        parse(Pairs::of(&format!("/v1/compare?{query}").parse().unwrap())?)
+        parse(Pairs::of(&format!("/v1/compare?{query}").parse().unwrap())?).map(|(request, _)| request)
     }
 
     #[test]

@@ -7,7 +7,7 @@ use tidemark_model::data::events::event::{DEFAULT_ACCEPT_LATE, TimeRules};
 use tidemark_model::data::events::event_ref::EventRef;
 use tidemark_model::data::schema::{Aggregate, KIND_FIELD, Measure};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::correction::{IMPORTED, import_number};
+use tidemark_model::owner::import::{IMPORTED, import_number};
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Predicate, Query};
 use tidemark_proto::encoded::EncodedBatch;
@@ -22,13 +22,11 @@ pub(crate) fn time_rules(config: &NodeConfig) -> TimeRules {
     }
 }
 
-/// Returns true if a batch has only imported days. Their ids make a repetition count once at any age.
+/// Returns true if a batch has only imported days.
 pub(crate) fn is_import(batch: &EncodedBatch) -> bool {
     let mut event = EventRef::default();
     batch.events.iter().all(|encoded| {
-        event.read(encoded).is_ok()
-            && !event.id.is_empty()
-            && str::from_utf8(event.kind).ok().and_then(import_number).is_some()
+        event.read(encoded).is_ok() && str::from_utf8(event.kind).ok().and_then(import_number).is_some()
     })
 }
 

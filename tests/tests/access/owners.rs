@@ -312,7 +312,7 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
     owner
         .post(CORRECTIONS, json!({"site": SHOP, "reason": "Renamed", "page": {"from": "/a", "to": "/c"}}))
         .await;
-    assert_eq!(import(90).await["known"], 1);
+    assert_eq!(import(9_000).await["known"], 1);
     assert_eq!([owner.total("imported_views").await, owner.total("views").await], [9_000, 0]);
 
     let period = owner
@@ -328,9 +328,17 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
         json!({"from": "-30d", "to": "now", "filters": [{"dimension": "kind", "in": [first["kind"]]}]});
     let hidden = owner.post(CORRECTIONS, json!({"site": SHOP, "reason": "Typo", "events": events})).await;
     assert_eq!(hidden["events"], 1);
-    assert_eq!(import(90).await["stored"], 1);
-    assert_ne!(owner.delete(&hidden).await, 204, "the day would count twice");
+    let second = import(90).await;
+    assert_eq!(owner.delete(&hidden).await, 204);
     assert_eq!(owner.total("imported_views").await, 90);
+
+    let third = import(95).await;
+    assert_eq!([&third["replacedViews"], &owner.total("imported_views").await], [90, 95]);
+    for (undone, views) in [(&second, 95), (&third, 9_000), (&first, 0)] {
+        assert_eq!(owner.delete(undone).await, 204);
+        assert_eq!(owner.total("imported_views").await, views);
+    }
+    assert_eq!([&import(9_000).await["stored"], &owner.total("imported_views").await], [1, 9_000]);
 }
 
 #[tokio::test]

@@ -334,7 +334,11 @@ async fn an_owners_monthly_mail_has_imported_days_and_names_its_corrections() {
     .await;
     let imported = |day| json!({"site": SITE, "url": "/before", "kind": "imported", "time": at(day).to_string(), "values": {"imported_views": 200}});
     let own = [views("/storm", 11, at("02-21T12")), views("/junk", 50, at("02-21T12"))].concat();
-    post_all(&cluster, [own, vec![imported("02-20T12"), imported("02-21T12")]].concat()).await;
+    post_all(
+        &cluster,
+        [own, vec![imported("01-10T12"), imported("02-20T12"), imported("02-21T12")]].concat(),
+    )
+    .await;
     let mail =
         Content::Mail(v1::Mail { interval: "monthly".to_owned(), to: vec!["ann@example.com".to_owned()] });
     cluster
@@ -344,8 +348,8 @@ async fn an_owners_monthly_mail_has_imported_days_and_names_its_corrections() {
     let mail = tokio::time::timeout(tidemark_tests::WAIT_TIMEOUT, accept_mail(&listener)).await.unwrap();
     for part in [
         "RCPT TO:<ann@example.com>",
-        "February 2026: 11 views",
-        "200 imported views",
+        "211 views (200 imported), after 200 a month before",
+        "Visitors, goals and the usual do not.",
         "/before: 200 views",
         "Left out: spam.",
     ] {

@@ -254,11 +254,16 @@ async fn only_the_machine_that_followed_a_log_continues_it_after_a_crash() {
     let mut writer = fs::OpenOptions::new().read(true).write(true).open(&pipe).unwrap();
     writer.write_all(world.pages(10).as_bytes()).unwrap();
     let has_sent_twice = Notify::new();
-    let mut further = Some(world.pages(20).split_off(world.pages(10).len()));
-    let write_on = |progress: Progress| match further.take_if(|_| progress.lines == 10) {
-        Some(lines) => writer.write_all(lines.as_bytes()).unwrap(),
-        None if progress.lines == 20 => has_sent_twice.notify_one(),
-        None => {}
+    let mut written = 10;
+    // The import waits for lines without yielding, so it is interrupted within its third chunk.
+    let write_on = |progress: Progress| {
+        if progress.lines == written as u64 {
+            writer.write_all(&world.pages(written + 10).as_bytes()[world.pages(written).len()..]).unwrap();
+            written += 10;
+        }
+        if progress.lines >= 20 {
+            has_sent_twice.notify_one();
+        }
     };
     let follower = world.options_on("ann");
     tokio::select! {
@@ -267,12 +272,12 @@ async fn only_the_machine_that_followed_a_log_continues_it_after_a_crash() {
         outcome = import(&follower, &pipe, &*world.clock, write_on) => panic!("not interrupted: {outcome:?}"),
     }
 
-    fs::write(&world.log, world.pages(30)).unwrap();
+    fs::write(&world.log, world.pages(50)).unwrap();
     let mut other = world.options_on("job");
     share_states(&mut other, None).await.unwrap();
     let refusal = import(&other, &world.log, &*world.clock, |_| {}).await.unwrap_err();
     assert!(refusal.to_string().contains("follows this log"), "{refusal}");
-    for (machine, lines) in [("ann", 30), ("job", 40)] {
+    for (machine, lines) in [("ann", 50), ("job", 60)] {
         world.import_on(machine, &world.pages(lines)).await;
         assert_eq!(world.count("views").await, lines);
     }

@@ -145,9 +145,9 @@ async fn a_node_goes_back_to_yesterday_and_forward_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
     let setup = Setup::new();
-    let time = jiff::Timestamp::from_millisecond(SystemClock.now().minus(DAY * 3 / 2).as_unix_ms()).unwrap();
-    let time = time.strftime("%d/%b/%Y:%H:%M:%S +0000");
-    let line = format!("192.0.2.1 - - [{time}] \"GET / HTTP/1.1\" 200 512\n");
+    let request = json!({"method": "GET", "uri": "/", "headers": {"User-Agent": ["Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"]}});
+    let time = SystemClock.now().minus(DAY * 3 / 2).to_string();
+    let line = format!("{}\n", json!({"time": time, "request": request, "status": 200}));
     let import = async |node: &Process, lines: usize| {
         std::fs::write(setup.path("access.log"), line.repeat(lines)).unwrap();
         let command =
@@ -156,7 +156,7 @@ async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
     };
     let (node, _) = setup.start(&[]).await;
     import(&node, 100).await;
-    setup.until_stored("data/history", 101).await;
+    setup.until_stored("data/history", 100).await;
     setup.run("backup --config node.toml --to backups").await.unwrap();
     import(&node, 150).await;
     node.kill().await;

@@ -24,6 +24,13 @@ impl Cluster {
         let client = client.map_err(|error| name_remedy(error, address))?;
         Ok(Self { address: address.to_owned(), client })
     }
+
+    /// Returns the name of a site's time zone.
+    pub(super) async fn timezone(&self, site: &str) -> anyhow::Result<String> {
+        let query = v1::Query { site: site.to_owned(), from: "-5m".to_owned(), ..v1::Query::default() };
+        let answer = self.client.query(query).await.map_err(|error| name_remedy(error, &self.address))?;
+        Ok(answer.facts.unwrap_or_default().timezone)
+    }
 }
 
 impl Coordinator for Cluster {

@@ -1,113 +1,111 @@
-//! `tidemark compare --import`: stores the days of an export from before the site's first view.
+//! `tidemark compare --import`: sends the rows of an export to `POST /v1/imports`, and prints the outcome.
 
 use super::CompareOptions;
 use super::api::client_for;
-use super::cluster::Cluster;
 use super::show::bad_lines;
 use crate::failure::UsageError;
 use crate::output;
 use anyhow::Context as _;
 use reqwest::header::HeaderMap;
-use reqwest::{Client, Url};
+use reqwest::{Client, StatusCode, Url};
 use serde_json::Value;
 use std::time::Duration;
-use tidemark_compare::clusters::ComparedCluster as _;
-use tidemark_compare::import::{Import, check_measures};
-use tidemark_compare::{Export, NumbersError, Request};
+use tidemark_compare::export::Layout;
+use tidemark_compare::{Export, MAX_UPLOAD_BYTES, UPLOAD_COLUMNS, to_uploads};
 use tidemark_model::data::digits::thousands;
-use tidemark_model::data::time::{Clock as _, EventTime};
-use tidemark_model::owner::correction::IMPORTED_VIEWS;
-use tidemark_model::query::corrections::Corrections;
-use tidemark_node::clock::SystemClock;
-use tidemark_proto::v1;
+use tidemark_model::owner::import::IMPORTED_VIEWS;
 
-/// Attempts for a post that is not accepted.
+/// Attempts while the coordinator is busy. A repetition changes nothing.
 const MAX_ATTEMPTS: u32 = 10;
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_mins(30);
 
-pub(super) async fn run(options: &CompareOptions, request: &Request, export: &Export) -> anyhow::Result<()> {
-    let address = &options.coordinator.at;
-    let cluster = Cluster::connect(address, options.connection.dial([address])?).await?;
-    let schema = cluster.describe().await?;
-    check_measures(|name| schema.measures.iter().any(|measure| measure.name == name))
-        .map_err(UsageError::new)?;
-    for line in bad_lines(export) {
+pub(super) async fn run(options: &CompareOptions, export: Export) -> anyhow::Result<()> {
+    for line in describe(&export.layout).into_iter().chain(bad_lines(&export)) {
         output::note(&line);
     }
-    let import =
-        Import::plan(&cluster, request, export, SystemClock.now()).await.map_err(|error| match error {
-            NumbersError::Failed(error) => error,
-            error => UsageError::new(error.to_string()).into(),
-        })?;
-
+    export.require_days().map_err(|error| UsageError::new(error.to_string()))?;
+    let address = &options.coordinator.at;
     let (ca, credential) = options.connection.http(address)?;
     let mut headers = HeaderMap::new();
     if let Some(credential) = credential {
         credential.add_to(&mut headers);
     }
     let client = client_for(address, headers, ca.as_deref())?;
-    if import.is_corrected {
-        let corrections = read_corrections(&client, address, &request.site).await;
-        let corrections =
-            corrections.with_context(|| format!("cannot read the site's corrections from {address}"))?;
-        import.check_visible(&corrections).map_err(UsageError::new)?;
-    }
-    let outcome = import.store(|body| post(&client, address, body)).await?;
+    let mut url = Url::parse(&format!("{}/v1/imports", address.trim_end_matches('/')))?;
+    let preview = options.dry_run.to_string();
+    let mut parameters = vec![("site", &*options.site), ("product", export.product), ("preview", &preview)];
+    parameters.extend(options.from.as_deref().map(|from| ("from", from)));
+    parameters.extend(options.to.as_deref().map(|to| ("to", to)));
+    url.query_pairs_mut().extend_pairs(parameters).extend_pairs(UPLOAD_COLUMNS);
 
-    let (first, last) = import.range;
-    let views = thousands(import.views);
+    let mut questions = Vec::new();
+    let parts = to_uploads(export.rows, MAX_UPLOAD_BYTES);
+    for part in &parts {
+        let reply = post(&client, &url, part).await?;
+        // A part of a large file may have no day to store, while the others have.
+        match reply["question"].as_str().or(reply["message"].as_str()) {
+            Some(question) => questions.push(question.to_owned()),
+            None => print(&reply, if options.dry_run { "would import" } else { "imported" })?,
+        }
+    }
+    if questions.len() == parts.len() {
+        return Err(UsageError::new(questions.join("\n")).into());
+    }
+    for question in &questions {
+        output::note(question);
+    }
+    Ok(())
+}
+
+fn describe(layout: &Layout) -> Vec<String> {
+    let columns = [
+        ("date", &layout.date),
+        ("page", &layout.page),
+        ("views", &layout.views),
+        ("visitors", &layout.visitors),
+    ];
+    let columns =
+        columns.into_iter().filter_map(|(role, name)| Some(format!("{:?} as {role}", name.as_ref()?)));
+    let columns = Vec::from_iter(columns).join(", ");
+    let mut lines = Vec::from_iter((!columns.is_empty()).then(|| format!("columns: {columns}")));
+    if layout.tables.len() > 1 {
+        lines.push(format!("table: {:?}, of {:?}; --table chooses another", layout.table, layout.tables));
+    }
+    lines
+}
+
+fn print(reply: &Value, verb: &str) -> anyhow::Result<()> {
+    let [product, first, last] =
+        ["product", "firstDay", "lastDay"].map(|name| reply[name].as_str().unwrap_or_default());
+    let views = thousands(reply["views"].as_u64().unwrap_or(0));
     output::print(&format!(
-        "imported from {}, {first} to {last}: {views} views, as the measure {IMPORTED_VIEWS}\n",
-        export.product
+        "{verb} from {product}, {first} to {last}: {views} views, as the measure {IMPORTED_VIEWS}\n"
     ))?;
-    if outcome.known > 0 {
-        let [known, all] = [outcome.known, outcome.known + outcome.stored].map(thousands);
-        output::note(&format!(
-            "{known} of {all} pages and days had been imported before, and stay as they were"
-        ));
-        output::note(
-            "To replace them, an owner leaves the earlier import out under Settings. Then repeat this command.",
-        );
+    for note in reply["notes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+        output::note(note);
     }
-    outcome.rejection().map_or(Ok(()), |rejection| Err(anyhow::Error::msg(rejection)))
+    Ok(())
 }
 
-/// Returns the corrections of a site that hide events.
-async fn read_corrections(client: &Client, address: &str, site: &str) -> anyhow::Result<Corrections> {
-    let url =
-        Url::parse_with_params(&format!("{}/v1/settings", address.trim_end_matches('/')), [("site", site)])?;
-    let listing: Value =
-        serde_json::from_str(&client.get(url).send().await?.error_for_status()?.text().await?)?;
-    let mut corrections = v1::Corrections::default();
-    for record in listing["records"].as_array().context("the reply has no records")? {
-        let hidden = &record["hidden"];
-        let (Some(from), Some(to)) = (hidden["from"].as_str(), hidden["to"].as_str()) else { continue };
-        corrections.hidden.push(v1::HiddenEvents {
-            site: record["sites"][0].as_str().unwrap_or(site).to_owned(),
-            from_ms: EventTime::parse_rfc3339(from)?.as_unix_ms(),
-            to_ms: EventTime::parse_rfc3339(to)?.as_unix_ms(),
-            filters: serde_json::from_value(hidden["filters"].clone())?,
-            amount: hidden["amount"].as_u64(),
-        });
-    }
-    Corrections::parse(corrections).map_err(anyhow::Error::msg)
-}
-
-async fn post(client: &Client, address: &str, body: String) -> anyhow::Result<Value> {
-    let url = format!("{}/v1/events", address.trim_end_matches('/'));
+async fn post(client: &Client, url: &Url, body: &str) -> anyhow::Result<Value> {
+    let address = url.origin().ascii_serialization();
     let mut attempt = 1;
     loop {
-        let reply = client.post(&url).body(body.clone()).send().await;
+        let reply = client.post(url.clone()).timeout(TIMEOUT).body(body.to_owned()).send().await;
         let reply = reply.with_context(|| format!("no answer from {address}"))?;
         let status = reply.status();
+        let may_retry = reply.headers().contains_key("retry-after") && attempt < MAX_ATTEMPTS;
         let text = reply.text().await.with_context(|| format!("{address} broke off its reply"))?;
-        match serde_json::from_str::<Value>(&text) {
-            Ok(posted) if status.is_success() && posted["rejected"].is_array() => return Ok(posted),
-            _ if (status.is_server_error() || status.as_u16() == 429) && attempt < MAX_ATTEMPTS => {
-                attempt += 1;
-                tokio::time::sleep(RETRY).await;
-            }
-            _ => anyhow::bail!("{address} refused the events ({status}): {text}"),
+        let json = serde_json::from_str::<Value>(&text).unwrap_or_default();
+        let message = json["message"].as_str().unwrap_or(&text);
+        if (status.is_success() && json["layout"].is_object()) || json["code"] == "no_days" {
+            return Ok(json);
+        } else if status == StatusCode::BAD_REQUEST {
+            return Err(UsageError::new(message).into());
         }
+        anyhow::ensure!(may_retry, "{address} refused the import ({status}): {message}");
+        attempt += 1;
+        tokio::time::sleep(RETRY).await;
     }
 }

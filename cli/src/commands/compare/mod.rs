@@ -22,9 +22,9 @@ use jiff::{Timestamp, ToSpan as _};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use tidemark_compare::clusters::ComparedCluster as _;
-use tidemark_compare::export::{Date, MAX_EXPORT_BYTES};
+use tidemark_compare::export::{Choice, Date, MAX_EXPORT_BYTES};
 use tidemark_compare::numbers::Numbers;
-use tidemark_compare::{Comparison, CountedElsewhere, Export, NumbersError, Request, report};
+use tidemark_compare::{Comparison, CountedElsewhere, Export, ExportError, NumbersError, Request, report};
 use tidemark_model::data::time::Clock as _;
 use tidemark_node::clock::SystemClock;
 
@@ -40,12 +40,12 @@ Examples:
   tidemark compare --site example.com pages.csv
   tidemark compare --site example.com --from 2026-12-01 --to 2027-01-01 report.csv --csv > differences.csv
   tidemark compare --site example.com --from-api plausible=https://plausible.io
-  tidemark compare --site example.com --import pages.csv
+  tidemark compare --site example.com --import pages.csv --dry-run
   tidemark compare --site example.com --with http://127.0.0.1:8101 --since 2h")]
 pub(crate) struct CompareOptions {
     /// Export of the other product; - for standard input
     ///
-    /// CSV of Plausible, Matomo or Google Analytics, or with the columns date,page,views,visitors.
+    /// File of Plausible, Matomo, Umami or Google Analytics, or CSV with the columns date,page,views,visitors.
     #[arg(value_name = "FILE", required_unless_present_any = ["from_api", "with"], conflicts_with = "from_api")]
     file: Option<PathBuf>,
 
@@ -105,10 +105,21 @@ pub(crate) struct CompareOptions {
 
     /// Store the export's days from before the site's first view, as numbers apart from its own
     ///
-    /// They are the measures imported_views and imported_visitors. A day of a page is stored once,
-    /// however often it is imported.
-    #[arg(long, conflicts_with_all = ["with", "json", "csv", "fail_over", "timezone", "node", "do_not_track"])]
+    /// They are the measures imported_views and imported_visitors. They replace what earlier imports have for these days.
+    #[arg(long, conflicts_with_all = ["with", "json", "csv", "fail_over", "node", "do_not_track"])]
     import: bool,
+
+    /// Show what --import would store, and store nothing
+    #[arg(long, requires = "import")]
+    dry_run: bool,
+
+    /// Table or segment of the file, if it has several [default: that of all users]
+    #[arg(long, value_name = "NAME", requires = "file")]
+    table: Option<String>,
+
+    /// Column of the file for date, page, views or visitors, like views=Vues [default: by its content]
+    #[arg(long, value_name = "ROLE=NAME", requires = "file")]
+    column: Vec<String>,
 
     #[command(flatten)]
     coordinator: CoordinatorOption,
@@ -141,16 +152,20 @@ pub(crate) async fn run(options: &CompareOptions) -> anyhow::Result<()> {
         return clusters::run(options, other).await;
     }
     let mut request = options.request()?;
-    let export = match (&options.api.from_api, &options.file) {
+    let bytes = options.file.as_deref().map(read_file).transpose()?;
+    let dial = options.connection.dial([&options.coordinator.at])?;
+    let cluster = Cluster::connect(&options.coordinator.at, dial).await?;
+    let export = match (&options.api.from_api, options.file.as_deref().zip(bytes)) {
         (Some(address), _) => options.api.read(address, &options.site, last_days(&request)?).await?,
-        (None, Some(file)) => read_export(file)?,
+        (None, Some((file, bytes))) => {
+            let choice = options.choice(&cluster).await?;
+            Export::read(&bytes, &choice).map_err(|error| unreadable(file, &error))?
+        }
         (None, None) => return Err(UsageError::new("give a FILE, --from-api or --with").into()),
     };
     if options.import {
-        return import::run(options, &request, &export).await;
+        return import::run(options, export).await;
     }
-    let dial = options.connection.dial([&options.coordinator.at])?;
-    let cluster = Cluster::connect(&options.coordinator.at, dial).await?;
     let schema = cluster.describe().await?;
     let has = |name: &str| schema.measures.iter().any(|measure| measure.name == name);
     request.lacks_bots = !has("requests") || !schema.dimensions.iter().any(|name| name == "device");
@@ -186,7 +201,7 @@ fn last_days(request: &Request) -> anyhow::Result<(Date, Date)> {
     Ok((from, to))
 }
 
-fn read_export(file: &Path) -> anyhow::Result<Export> {
+fn read_file(file: &Path) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // One byte more than the limit shows that a file is too large.
     let limit = MAX_EXPORT_BYTES as u64 + 1;
@@ -196,8 +211,13 @@ fn read_export(file: &Path) -> anyhow::Result<Export> {
         std::fs::File::open(file).and_then(|file| file.take(limit).read_to_end(&mut bytes))
     };
     outcome.with_context(|| format!("cannot read {}", file.display()))?;
-    let export = Export::read(&bytes);
-    Ok(export.map_err(|error| UsageError::new(format!("{}: {error}", file.display())))?)
+    Ok(bytes)
+}
+
+fn unreadable(file: &Path, error: &ExportError) -> UsageError {
+    let is_ambiguous = matches!(error, ExportError::Ambiguous { .. });
+    let flags = if is_ambiguous { " (with --table NAME, or like --column views=NAME)" } else { "" };
+    UsageError::new(format!("{}: {error}{flags}", file.display()))
 }
 
 fn check_limit(comparison: &Comparison, limit: Option<f64>) -> anyhow::Result<()> {
@@ -231,6 +251,33 @@ impl CompareOptions {
             timezone: self.timezone.clone(),
             ..Request::default()
         })
+    }
+
+    async fn choice(&self, cluster: &Cluster) -> anyhow::Result<Choice> {
+        let timezone = match &self.timezone {
+            Some(name) => name.clone(),
+            None => cluster.timezone(&self.site).await?,
+        };
+        let mut choice = Choice {
+            table: self.table.clone(),
+            timezone: TimeZone::get(&timezone).ok(),
+            ..Choice::default()
+        };
+        for column in &self.column {
+            match column.split_once('=').map(|(role, name)| (role, Some(name.to_owned()))) {
+                Some(("date", name)) => choice.date = name,
+                Some(("page", name)) => choice.page = name,
+                Some(("views", name)) => choice.views = name,
+                Some(("visitors", name)) => choice.visitors = name,
+                _ => {
+                    let message = format!(
+                        "--column: {column:?} has no role: begin it with date=, page=, views= or visitors="
+                    );
+                    return Err(UsageError::new(message).into());
+                }
+            }
+        }
+        Ok(choice)
     }
 
     async fn counted_elsewhere(&self, numbers: &Numbers) -> anyhow::Result<CountedElsewhere> {

@@ -1,7 +1,7 @@
 //! Changes of the settings, with their rights and limits.
 
 use super::links::INVITATION_LIFETIME;
-use super::{Content, Role, includes, keeps_role, only_site, people, person_id};
+use super::{Content, Role, import, includes, keeps_role, only_site, people, person_id};
 use crate::data::calendar::ALL_SITES;
 use crate::data::time::EventTime;
 use crate::query::corrections::moves_folder;
@@ -65,6 +65,7 @@ fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
             ("moves with *", 20)
         }
         Some(Content::Correction(_)) => ("moved addresses", 1_000),
+        Some(Content::Import(_)) => ("imports", 500),
         Some(Content::Site(_) | Content::Removal(_)) | None => ("", usize::MAX),
     }
 }
@@ -84,6 +85,9 @@ pub fn put(
     let old = position.map(|position| &version.records[position]);
     if matches!((&record.content, old), (Some(Content::Removal(_)), _) | (Some(Content::Site(_)), None)) {
         author.check(version, &[ALL_SITES.to_owned()])?;
+    }
+    if let Some(Content::Site(site)) = &record.content {
+        import::check_timezone(version, only_site(&record), &site.timezone)?;
     }
     if let Some(old) = old {
         // The refusal must not name the other sites of a person.
@@ -119,12 +123,14 @@ pub fn put(
     if matches!(record.content, Some(Content::Removal(_))) { Ok(()) } else { check_limits(version, &record) }
 }
 
-fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
+pub(super) fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
     let (plural, most) = limit(added);
     for site in &added.sites {
         let records = version.records.iter().filter(|record| record.sites.contains(site));
         if records.clone().filter(|record| limit(record).0 == plural).count() > most {
-            return Err(Refusal::Conflict(format!("{site} has {most} {plural}: delete some")));
+            let is_import = matches!(added.content, Some(Content::Import(_)));
+            let remedy = if is_import { "no further one can be stored" } else { "delete some" };
+            return Err(Refusal::Conflict(format!("{site} has {most} {plural}: {remedy}")));
         }
         if records.map(|record| record.encoded_len() / record.sites.len()).sum::<usize>() > MAX_SITE_BYTES {
             return Err(Refusal::Conflict(format!(
@@ -143,6 +149,7 @@ fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<
 }
 
 /// Deletes a record, and returns it. An unknown id changes nothing, and neither does that of another owner's site.
+/// The record of an import stays, and hides its events.
 ///
 /// # Errors
 /// See [`Refusal`].
@@ -167,6 +174,10 @@ pub fn delete(
     };
     if let Some(conflict) = conflict {
         return Err(Refusal::Conflict(conflict.to_owned()));
+    }
+    if let Some(Content::Import(import)) = &mut version.records[position].content {
+        import.set_state(v1::ImportState::Undone);
+        return Ok(Some(version.records[position].clone()));
     }
     let record = version.records.remove(position);
     if let Some(Content::Person(person)) = &record.content {
@@ -304,7 +315,7 @@ pub fn suspend(version: &mut v1::OwnerSettings) {
             }
             Some(Content::Token(_) | Content::Mail(_)) => record.is_suspended = true,
             Some(Content::Removal(removal)) => (removal.erase_at_ms, removal.is_erasing) = (None, false),
-            Some(Content::Site(_) | Content::Correction(_)) | None => {}
+            Some(Content::Site(_) | Content::Correction(_) | Content::Import(_)) | None => {}
         }
     }
 }

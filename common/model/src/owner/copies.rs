@@ -20,14 +20,14 @@ use xxhash_rust::xxh3::xxh3_64;
 impl Settings {
     /// Returns a number that changes with all that can change a copy of these times; 0 if nothing does.
     pub fn copy_digest(&self, times: &Range<EventTime>) -> u64 {
-        let hidden = self.correction_records(ALL_SITES).flat_map(|(_, correction)| &correction.hidden);
-        let hidden = hidden.filter(|hidden| {
+        let corrections = self.corrections(ALL_SITES);
+        let hidden = corrections.stored_hidden().iter().filter(|hidden| {
             let hidden = hidden_times(hidden);
             hidden.start < times.end && times.start < hidden.end
         });
         let hidden = hidden.map(|hidden| xxh3_64(&hidden.encode_to_vec()));
         let removed = self.removed.iter().map(|site| xxh3_64(site.as_bytes()));
-        hidden.chain(removed).fold(self.corrections(ALL_SITES).moves_digest(), u64::wrapping_add)
+        hidden.chain(removed).fold(corrections.moves_digest(), u64::wrapping_add)
     }
 
     /// Returns the hidden events of all sites that have some of these times.

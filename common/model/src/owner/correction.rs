@@ -13,12 +13,6 @@ use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
 
-/// Kind of the events of a site's first import. Later ones have a number after it, like `imported-2`, so that each can be hidden alone.
-pub const IMPORTED: &str = "imported";
-
-/// Measure with the views of imports. `views` never includes them.
-pub const IMPORTED_VIEWS: &str = "imported_views";
-
 /// Dimensions that tell an order from others of the same five minutes, page and amount.
 const ORDER_DIMENSIONS: [&str; 9] = [
     "currency",
@@ -40,16 +34,6 @@ const NO_END: EventTime = EventTime::from_unix_ms(4_102_444_800_000);
 
 /// Time before its range that a comparison with the usual may read.
 const USUAL_REACH: Duration = Duration::from_hours(24 * 120);
-
-/// Returns the kind of the events of a site's import, counted from 1.
-pub fn import_kind(number: u32) -> String {
-    if number == 1 { IMPORTED.to_owned() } else { format!("{IMPORTED}-{number}") }
-}
-
-/// Returns the number of the import whose events have this kind.
-pub fn import_number(kind: &str) -> Option<u32> {
-    if kind == IMPORTED { Some(1) } else { kind.strip_prefix(IMPORTED)?.strip_prefix('-')?.parse().ok() }
-}
 
 /// Selects the events of a query, as far as they have happened. A listed page stands for all addresses that it has now.
 ///

@@ -179,6 +179,11 @@ impl Corrections {
         self.0.as_ref().map_or(&[], |parsed| &parsed.hidden)
     }
 
+    /// Returns them as they are stored.
+    pub fn stored_hidden(&self) -> &[v1::HiddenEvents] {
+        self.0.as_ref().map_or(&[], |parsed| &parsed.wire.hidden)
+    }
+
     /// Returns those of one bucket of a site.
     pub(crate) fn hidden_at(&self, site: &str, bucket: EventTime) -> impl Iterator<Item = &HiddenEvents> {
         let all = self.hidden().iter().map(Arc::as_ref);

@@ -160,7 +160,7 @@ async fn list(
         let is_shown = match &record.content {
             Some(Content::Site(_)) => exists && includes(&viewed, only_site(record)),
             Some(Content::Removal(_)) => includes(&owned, ALL_SITES),
-            Some(Content::Correction(_)) => exists && concerns_site(&record.sites),
+            Some(Content::Correction(_) | Content::Import(_)) => exists && concerns_site(&record.sites),
             Some(Content::Person(_)) if site.is_some() && includes(&owned, ALL_SITES) => true,
             _ => owns_site && concerns_site(&record.sites),
         };
@@ -343,7 +343,7 @@ async fn known_site(app: &AppState, caller: &Caller, text: &str) -> Result<Strin
     Ok(site)
 }
 
-fn refused(refusal: Refusal) -> ApiError {
+pub(crate) fn refused(refusal: Refusal) -> ApiError {
     match refusal {
         Refusal::NotOwner(_) => {
             ApiError { message: refusal.to_string(), ..Forbidden::Role(Role::Owner).into() }

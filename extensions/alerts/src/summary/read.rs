@@ -56,7 +56,7 @@ impl Summary {
             tracing::warn!(site, %error, "cannot read the goal for a summary");
             None
         });
-        let imported = ImportedDays::read(api, &query).await;
+        let imported = ImportedDays::read(api, &query, interval, period).await;
         let entries = top.iter().filter(|row| row.count(VIEWS) > 0).map(|row| TopEntry {
             views: Compared::new(row.text(group(site)), row.count(VIEWS)),
             headline: pages::headline(row.text(HEADLINE)),

@@ -1,6 +1,7 @@
 //! Words of a summary, the same for all destinations.
 
 use super::goal::Money;
+use super::imported::ImportedDays;
 use super::{Compared, Summary, group};
 use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
@@ -82,11 +83,8 @@ impl Wording {
             },
         };
         let mut totals: Vec<Line> = summary.totals.iter().map(total).collect();
-        if let Some(imported) = &summary.imported {
-            if summary.top.is_empty() {
-                totals.clear();
-            }
-            totals.push(total(&Compared::new("imported views", imported.views)));
+        if let Some(imported) = summary.imported.as_ref().filter(|_| summary.site != ALL_SITES) {
+            include_imported(&mut totals, summary, imported);
         }
         let caveat = if summary.is_complete { "" } else { " (incomplete)" };
         let views = totals.first().map(Line::numbers).unwrap_or_default();
@@ -97,10 +95,41 @@ impl Wording {
             totals,
             reasons: summary.reasons.iter().map(why::sentence).collect(),
             lists: lists(summary, dashboard),
-            remarks: summary.corrections.iter().cloned().chain(remark(summary)).collect(),
+            remarks: summary
+                .corrections
+                .iter()
+                .cloned()
+                .chain(imported_remark(summary))
+                .chain(remark(summary))
+                .collect(),
             dashboard: dashboard.map(|url| (dashboard_label, summary.dashboard_link(url, &summary.site))),
         }
     }
+}
+
+/// Adds imported days to the views and their comparison. Visitors of such days cannot be added up, so they are not compared.
+fn include_imported(totals: &mut Vec<Line>, summary: &Summary, imported: &ImportedDays) {
+    let Some(own) = summary.totals.first() else { return };
+    let earlier = imported.earlier_total.or(own.earlier.filter(|_| summary.is_earlier_counted));
+    let views = Compared { earlier, ..Compared::new(&own.name, own.value + imported.views) };
+    totals[0].amount = amount(views.value, "views");
+    if imported.views > 0 {
+        totals[0].amount += &format!(" ({} imported)", thousands(imported.views));
+    }
+    if own.usual.is_none() {
+        totals[0].comparison = against_earlier(&views, summary.interval);
+        totals.truncate(if own.value == 0 { 1 } else { totals.len() });
+        totals[1..].iter_mut().for_each(|visitors| visitors.comparison = None);
+    }
+}
+
+fn imported_remark(summary: &Summary) -> Option<String> {
+    let remark = if summary.site == ALL_SITES {
+        "Imported days are not included. The summary of each site has them."
+    } else {
+        "The totals of views include imported days. Visitors, goals and the usual do not."
+    };
+    summary.imported.is_some().then(|| remark.to_owned())
 }
 
 fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
@@ -190,7 +219,8 @@ fn remark(summary: &Summary) -> Option<String> {
         SummaryInterval::Daily => day(summary, summary.period.from, "%A"),
         SummaryInterval::Monthly if summary.is_final() => {
             let remark = "The month before was hardly counted, so nothing is compared with it.";
-            return (!summary.is_earlier_counted).then(|| remark.to_owned());
+            let is_imported = summary.imported.as_ref().is_some_and(|days| days.earlier_total.is_some());
+            return (!summary.is_earlier_counted && !is_imported).then(|| remark.to_owned());
         }
         SummaryInterval::Weekly | SummaryInterval::Monthly => "week".to_owned(),
     };

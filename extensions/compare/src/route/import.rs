@@ -1,57 +1,71 @@
-//! `POST /v1/imports?site=...`: an owner uploads the days before the site's first view.
+//! `POST /v1/imports?site=...`: previews or stores the days of an export from before the site's first view.
 
-use super::{ATTEMPTS, BUSY_RETRY, MAX_COMPARISONS, MAX_PAUSE, Source, parse, receive};
+use super::import_job::{ImportJob, Plan};
+use super::{BUSY_RETRY, MAX_COMPARISONS, PARAMETERS, parse, receive, unreadable};
+use crate::export::Layout;
 use crate::import::{Import, check_measures};
-use crate::{NumbersError, Request};
+use crate::{Export, ExportError};
 use axum::Json;
 use axum::extract::State;
 use axum::http::Uri;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs};
+use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs, set_once};
+use tidemark_model::data::digits::thousands;
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::owner::Role;
+use tidemark_model::owner::import::{import_kind, record_id};
+use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::request_body::RequestBody;
-use tidemark_server::routes::Shape::{self, Integer, List, Object, Text};
+use tidemark_server::routes::Shape::{self, Boolean, Integer, List, Object, Text};
 use tidemark_server::routes::{Content, Field, Route, Routes};
+use tidemark_server::work;
 use tidemark_server::work::budget::{Budget, Owner, Reservation, Share};
-use tokio::time::sleep;
 use tonic::Code;
 
-/// Pages and days of earlier imports in the same range: about those of the largest upload.
-const MAX_KNOWN_ROWS: usize = 1_000_000;
+const MAX_PRODUCT_BYTES: usize = 40;
+
+const OWN_PARAMETERS: [Field; 2] = [
+    Field::optional("preview", Boolean).about("Stores nothing."),
+    Field::optional("product", Text).about("Name of the product, if the file does not tell it."),
+];
 
 const REPLY: Shape = Object(
     "Import",
     &[
-        Field::required("product", Text),
-        Field::required("kind", Text).about("Kind of the events, by which a correction can hide them."),
-        Field::required("firstDay", Text),
-        Field::required("lastDay", Text),
-        Field::required("stored", Integer).about("Pages and days that were stored."),
-        Field::required("views", Integer).about("Their views."),
-        Field::required("known", Integer)
-            .about("Pages and days of an earlier import. They stay as they were."),
-        Field::required("laterRows", Integer).about("Rows that are not before the first own view."),
-        Field::required("rejected", Integer),
-        Field::required("rejectedReason", Shape::TEXT_OR_NULL),
-        Field::required("badLines", Integer),
-        Field::required("problems", List(&Shape::ANY_OBJECT)),
+        Field::required("layout", Shape::ANY_OBJECT)
+            .about("The `tables` of the file, the `table` that was taken, its `columns`, and those of `date`, `page`, `views` and `visitors`."),
+        Field::optional("question", Text).about("Reason why a preview has only the layout. Choose another table or column."),
+        Field::optional("id", Text).about("Its record in the settings. Deleting that undoes the import."),
+        Field::optional("kind", Text).about("Kind of its events."),
+        Field::optional("product", Text),
+        Field::optional("firstDay", Text),
+        Field::optional("lastDay", Text),
+        Field::optional("views", Integer),
+        Field::optional("stored", Integer).about("Pages and days that are stored."),
+        Field::optional("known", Integer).about("Pages and days that are not, because the same ones were imported before."),
+        Field::optional("replacedViews", Integer).about("Views of earlier imports from the first day to the last. They no longer count."),
+        Field::optional("oldRows", Integer).about("Rows that are older than the cluster keeps."),
+        Field::optional("laterRows", Integer).about("Rows that are not before the first own view."),
+        Field::optional("notes", Shape::TEXTS).about("The same in sentences, with remedies."),
+        Field::optional("badLines", Integer),
+        Field::optional("problems", List(&Shape::ANY_OBJECT)),
     ],
 );
 
 struct Imports {
     api: CoordinatorApi,
     permits: Budget,
-    /// An import that began during another one of the same file would give the rest another kind.
+    /// A second import of the same file would store it again, and replace the first one.
     running: Budget,
 }
 
 pub(super) fn routes(api: &CoordinatorApi, permits: Budget) -> Routes {
-    let route = Route::post("/v1/imports", Requirement::OWNER, "Import the days before the first view")
+    let route = Route::post("/v1/imports", Requirement::QUERY, "Import the days before the first view")
         .manual("switch.md#import-the-days-before-tidemark")
-        .parameters(&[Field::SITE])
+        .parameters(PARAMETERS)
+        .parameters(&OWN_PARAMETERS)
         .body(&[Content::CSV, Content::Media("application/octet-stream")])
         .reply(200, &[Content::Json(REPLY)])
         .asks_nodes();
@@ -69,35 +83,119 @@ async fn post(
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
     let Imports { api, permits, running } = &*imports;
-    let request = Request { max_rows: Some(MAX_KNOWN_ROWS), ..parse(Pairs::of(&uri)?)? };
-    let site = site_name(&request.site);
-    caller.may_act(Role::Owner, &site)?;
+    let (OwnParameters { is_preview, product }, pairs) = OwnParameters::take(Pairs::of(&uri)?)?;
+    let (request, choice) = parse(pairs)?;
+    let site = site_name(&request.site).into_owned();
+    caller.may(Scope::Query, &site)?;
+    caller
+        .may_act(Role::Owner, &site)
+        .or_else(|refusal| caller.may(Scope::Ingest, &site).map_err(|_| refusal))?;
     if api.settings().is_some_and(|settings| settings.is_removed(&site)) {
         return Err(ApiError::invalid_field("site", "was removed: restore it first"));
     }
     check_measures(|name| api.schema().measure(name).is_some()).map_err(ApiError::invalid)?;
-    let (export, _held) = receive(api, permits, &caller, &site, body).await?;
-    let _running = begin(running, &site)?;
-    let import = Import::plan(&Source { api, caller: &caller }, &request, &export, api.now()).await.map_err(
-        |error| match error {
-            NumbersError::Failed(error) => error,
-            NumbersError::Incomplete => ApiError::of(Code::Unavailable, error, Some(BUSY_RETRY)),
-            error => ApiError::invalid(error),
-        },
-    )?;
-    let corrections = api.settings().unwrap_or_default().corrections(&site);
-    import
-        .check_visible(&corrections)
-        .map_err(|message| ApiError::of(Code::FailedPrecondition, message, None))?;
-    let outcome = import.store(|body| post_events(api, body)).await?;
-    let problems = Value::from_iter(
-        export.problems.iter().map(|problem| json!({ "line": problem.line, "reason": problem.reason })),
-    );
-    Ok(Json(json!({
-        "product": export.product, "kind": import.kind, "firstDay": import.range.0.to_string(), "lastDay": import.range.1.to_string(),
-        "stored": outcome.stored, "views": outcome.views, "known": outcome.known, "laterRows": import.later_rows,
-        "rejected": outcome.rejected, "rejectedReason": outcome.rejection(), "badLines": export.bad_lines, "problems": problems,
-    })))
+    let running = (!is_preview).then(|| begin(running, &site)).transpose()?;
+    let (export, held) = receive(api, permits, &caller, &site, choice, body).await?;
+    let export = match export {
+        Err(ExportError::Ambiguous { question, layout }) if is_preview => return Ok(ask(&question, &layout)),
+        export => export.map_err(|error| unreadable(&error))?,
+    };
+    let days = export.require_days().map(|()| export.days());
+    let Export { product: detected, layout, rows, problems, bad_lines, .. } = export;
+    let job = ImportJob { api: api.clone(), caller, site: site.clone() };
+    let chosen = match days {
+        Ok(days) => {
+            let limits = job.limits(&request, days.unwrap_or_default().0).await?;
+            let (site, timezone) = (site.clone(), api.calendar(&site).timezone);
+            let product = product.unwrap_or_else(|| detected.to_owned());
+            work::run(move || Import::new(&site, &product, rows, &limits, timezone)).await
+        }
+        Err(error) => Err(error.to_string()),
+    };
+    let import = match chosen {
+        Err(reason) if is_preview => return Ok(ask(&reason, &layout)),
+        chosen => {
+            chosen.map_err(|reason| ApiError { code: "no_days".into(), ..ApiError::invalid(reason) })?
+        }
+    };
+    let plan = job.plan(&import).await?;
+    let mut reply = describe(&import, &plan);
+    reply["layout"] = layout_json(&layout);
+    reply["badLines"] = bad_lines.into();
+    reply["problems"] =
+        problems.iter().map(|problem| json!({ "line": problem.line, "reason": problem.reason })).collect();
+    if is_preview {
+        return Ok(Json(reply));
+    }
+    let mut number = plan.record.number;
+    if !plan.is_known {
+        // A proxy may give up on the reply. The import then ends all the same, and a repetition finds it.
+        let storing = tokio::spawn(async move {
+            let _held = (held, running);
+            job.store(&import, plan.record).await
+        });
+        number = storing.await.map_err(|error| ApiError::of(Code::Internal, error, None))??;
+    }
+    reply["id"] = record_id(&site, number).into();
+    reply["kind"] = import_kind(number).into();
+    Ok(Json(reply))
+}
+
+fn describe(import: &Import, Plan { record, is_known, replaced_views }: &Plan) -> Value {
+    let mut notes = import.notes.clone();
+    if *is_known {
+        notes.push("These numbers were imported before, so nothing changes.".to_owned());
+    } else if *replaced_views > 0 {
+        let views = thousands(*replaced_views);
+        notes.push(format!("This replaces the views that earlier imports have for these days: {views}."));
+    }
+    let (known, stored) = if *is_known { (import.len(), 0) } else { (0, import.len()) };
+    json!({
+        "product": record.product, "firstDay": import.first_day.to_string(), "lastDay": import.last_day.to_string(),
+        "views": record.views, "stored": stored, "known": known, "replacedViews": replaced_views,
+        "oldRows": import.old.rows, "laterRows": import.later.rows, "notes": notes,
+    })
+}
+
+struct OwnParameters {
+    is_preview: bool,
+    product: Option<String>,
+}
+
+impl OwnParameters {
+    /// Returns the other parameters, too.
+    fn take(pairs: Pairs) -> Result<(Self, Vec<(String, String)>), ApiError> {
+        let [mut preview, mut product] = [const { String::new() }; 2];
+        let mut others = Vec::new();
+        for (name, value) in pairs {
+            match name.as_str() {
+                "preview" => set_once(&mut preview, name, value)?,
+                "product" => set_once(&mut product, name, value)?,
+                _ => others.push((name, value)),
+            }
+        }
+        if !["", "true", "false"].contains(&preview.as_str()) {
+            return Err(ApiError::invalid_field("preview", "is neither true nor false: give one of them"));
+        }
+        if product.len() > MAX_PRODUCT_BYTES || product.contains(char::is_control) {
+            return Err(ApiError::invalid_field(
+                "product",
+                format!("is not a name: give a line of up to {MAX_PRODUCT_BYTES} bytes"),
+            ));
+        }
+        Ok((
+            Self { is_preview: preview == "true", product: (!product.is_empty()).then_some(product) },
+            others,
+        ))
+    }
+}
+
+fn ask(question: &str, layout: &Layout) -> Json<Value> {
+    Json(json!({ "question": question, "layout": layout_json(layout) }))
+}
+
+fn layout_json(Layout { tables, table, columns, date, page, views, visitors }: &Layout) -> Value {
+    json!({ "tables": tables, "table": table, "columns": columns, "date": date, "page": page, "views": views, "visitors": visitors })
 }
 
 /// Admits one import for each site: the smallest share is rounded up to that.
@@ -109,16 +207,6 @@ fn begin(running: &Budget, site: &str) -> Result<Reservation, ApiError> {
             Some(BUSY_RETRY),
         )
     })
-}
-
-async fn post_events(api: &CoordinatorApi, body: String) -> Result<Value, ApiError> {
-    for _ in 1..ATTEMPTS {
-        match api.post_events(body.clone()).await {
-            Err(ApiError { retry_after: Some(pause), .. }) => sleep(pause.min(MAX_PAUSE)).await,
-            reply => return reply,
-        }
-    }
-    api.post_events(body).await
 }
 
 #[cfg(test)]

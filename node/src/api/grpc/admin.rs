@@ -84,6 +84,7 @@ impl Inner {
         v1::PlacementReply {
             // 0 would mean that it is not known.
             accepted_since_ms: self.clock.now().minus(times.oldest()).as_unix_ms().max(1),
+            imports_since_ms: self.clock.now().minus(self.import_times.oldest()).as_unix_ms(),
             region: self.regions.name().to_owned(),
             bindings,
             token_sites: caller.only_sites().into_iter().flatten().cloned().collect(),

@@ -20,12 +20,12 @@ const TABLE: [(&str, &str); 9] = [
     ),
     (
         "owner root admin",
-        "GET /v1/events, GET /v1/events/follow, GET /v1/events/refused, GET /v1/check, GET /v1/check/follow",
+        "GET /v1/events, GET /v1/events/follow, GET /v1/events/refused, GET /v1/check, GET /v1/check/follow, POST /v1/imports",
     ),
     (
         "owner root",
         "DELETE /v1/settings, POST /v1/settings/sites, POST /v1/settings/people, POST /v1/settings/tokens, POST /v1/settings/mails, \
-         POST /v1/settings/corrections, POST /v1/settings/resumptions, POST /v1/imports",
+         POST /v1/settings/corrections, POST /v1/settings/resumptions",
     ),
     ("viewer editor owner root", "POST /v1/settings/me"),
     ("root", "POST /v1/settings/removals"),

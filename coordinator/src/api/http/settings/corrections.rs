@@ -16,7 +16,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::time::{BucketStart, EventTime};
 use tidemark_model::owner::Content;
-use tidemark_model::owner::correction::{self, IMPORTED};
+use tidemark_model::owner::correction;
+use tidemark_model::owner::import::{IMPORTED, import_kind, import_number, imports};
 use tidemark_model::query::corrections::{Corrections, moves_folder};
 use tidemark_model::query::kind_filter_name;
 use tidemark_proto::v1::{self, value::Kind};
@@ -135,7 +136,7 @@ impl RecordRequest for NewCorrection {
                 .iter()
                 .flat_map(|hidden| &hidden.filters)
                 .flat_map(|filter| &filter.r#in)
-                .any(|kind| correction::import_number(kind).is_some());
+                .any(|kind| import_number(kind).is_some());
             if events == 0 && !self.preview && !names_import {
                 return Err(ApiError::invalid(
                     "no event that still counts matches this: check the period and the filters",
@@ -210,12 +211,7 @@ async fn answer_hiding(
 }
 
 fn hidden_so_far(app: &AppState, site: &str) -> Vec<v1::HiddenEvents> {
-    app.queries
-        .followed()
-        .settings
-        .correction_records(site)
-        .flat_map(|(_, correction)| correction.hidden.clone())
-        .collect()
+    app.queries.followed().settings.corrections(site).stored_hidden().to_vec()
 }
 
 async fn count_hidden(
@@ -236,24 +232,36 @@ async fn count_hidden(
     Ok(before.saturating_sub(after))
 }
 
-/// Refuses to bring back an import if another one has taken its place.
+/// Refuses to bring back an import without a record if another such import has taken its place.
 pub(super) async fn check_undo(
     app: &AppState,
     caller: &Caller,
     hidden: &[v1::HiddenEvents],
 ) -> Result<(), ApiError> {
-    let mut others = hidden_so_far(app, &hidden[0].site);
-    others.retain(|other| !hidden.contains(other));
+    let site = &hidden[0].site;
+    let mut others = hidden_so_far(app, site);
+    for own in hidden {
+        if let Some(at) = others.iter().position(|other| other == own) {
+            others.remove(at);
+        }
+    }
     let imported = v1::Filter {
         dimension: kind_filter_name(&app.schema).to_owned(),
         prefix: Some(IMPORTED.to_owned()),
         ..v1::Filter::default()
     };
+    let settings = Arc::clone(&app.queries.followed().settings);
+    let not_in = Vec::from_iter(imports(&settings.version, site).map(|import| import_kind(import.number)));
+    let without_record = (!not_in.is_empty()).then(|| v1::Filter {
+        dimension: imported.dimension.clone(),
+        not_in,
+        ..v1::Filter::default()
+    });
     let most_frequent_pages = v1::Query {
         granularity: "1d".to_owned(),
         group_by: vec!["url".to_owned()],
         limit: 1,
-        filters: vec![imported],
+        filters: [imported].into_iter().chain(without_record).collect(),
         ..counting()
     };
     let answers = without_and_with(app, caller, hidden, others, most_frequent_pages).await?;

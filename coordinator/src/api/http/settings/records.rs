@@ -11,6 +11,7 @@ use tidemark_model::data::calendar::{ALL_SITES, Timezone};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::owner::change::ERASE_AFTER;
+use tidemark_model::owner::import::import_kind;
 use tidemark_model::owner::links::{INVITATION_LIFETIME, is_invited};
 use tidemark_model::owner::{self, Content, Role};
 use tidemark_proto::v1;
@@ -264,6 +265,7 @@ pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
         Some(Content::Token(_)) => "token",
         Some(Content::Mail(_)) => "mail",
         Some(Content::Correction(_)) => "correction",
+        Some(Content::Import(_)) => "import",
         None => "unknown",
     }
 }
@@ -271,6 +273,7 @@ pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
 /// Leaves out all hashes.
 pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
     let time = |ms| EventTime::from_unix_ms(ms).to_string();
+    let day = |ms| time(ms).split_once('T').map(|(day, _)| day.to_owned());
     let mut json = match &record.content {
         Some(Content::Site(site)) => json!({ "timezone": site.timezone, "origins": site.origins }),
         Some(Content::Removal(removal)) => {
@@ -287,6 +290,15 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
             "hidden": hidden.first().map(|hidden| json!({
                 "from": time(hidden.from_ms), "to": time(hidden.to_ms), "filters": hidden.filters, "amount": hidden.amount,
             })),
+        }),
+        Some(Content::Import(import)) => json!({
+            "eventKind": import_kind(import.number), "product": import.product, "views": import.views,
+            "firstDay": day(import.first_ms), "lastDay": day(import.last_ms),
+            "state": match import.state() {
+                v1::ImportState::Unfinished => "unfinished",
+                v1::ImportState::Stored => "stored",
+                v1::ImportState::Undone => "undone",
+            },
         }),
         None => json!({}),
     };

@@ -1,0 +1,183 @@
+//! Records of imports: days that another product has counted.
+//!
+//! The rows of an import are events of a kind of their own. Its record decides if they count, so it is stored, replaced and undone as a whole.
+//!
+//! Invariants:
+//! * The events of an import count only while its record is [stored](v1::ImportState::Stored).
+//! * A stored import hides the earlier ones on its days. So a day counts once, whichever imports are undone.
+//! * An event has the date of its row in UTC and in the site's time zone.
+
+use super::change::{Refusal, check_limits};
+use super::{Content, only_site};
+use crate::data::calendar::Timezone;
+use crate::data::schema::KIND_FIELD;
+use crate::data::time::EventTime;
+use std::time::Duration;
+use tidemark_proto::v1::{self, ImportState};
+
+/// Kind of the events of a site's first import. Later ones have a number after it, like `imported-2`.
+pub const IMPORTED: &str = "imported";
+
+/// Measure with the views of imports. `views` never includes them.
+pub const IMPORTED_VIEWS: &str = "imported_views";
+
+const DAY_MS: i64 = 86_400_000;
+
+/// Returns the kind of the events of a site's import, counted from 1.
+pub fn import_kind(number: u32) -> String {
+    if number == 1 { IMPORTED.to_owned() } else { format!("{IMPORTED}-{number}") }
+}
+
+/// Returns the number of the import whose events have this kind.
+pub fn import_number(kind: &str) -> Option<u32> {
+    if kind == IMPORTED { Some(1) } else { kind.strip_prefix(IMPORTED)?.strip_prefix('-')?.parse().ok() }
+}
+
+/// Returns the time of imported events after midnight in UTC.
+///
+/// At 10:30, all zones from Hawaii to New Zealand have the same date, so the site can change between them. A few islands need another time.
+pub fn time_of_day(timezone: &Timezone, first_day: EventTime, last_day: EventTime) -> Duration {
+    let [usual, west, east] = [630, 720, 540].map(Duration::from_mins);
+    let fits = |time: &Duration| keeps_dates(timezone, first_day.plus(*time), last_day.plus(*time));
+    [usual, west, east].into_iter().find(fits).unwrap_or(usual)
+}
+
+/// Returns true if events that are a day apart have the same dates in a zone as in UTC.
+fn keeps_dates(timezone: &Timezone, first: EventTime, last: EventTime) -> bool {
+    let mut times = (first.as_unix_ms()..=last.as_unix_ms()).step_by(DAY_MS as usize);
+    times.all(|ms| timezone.date(EventTime::from_unix_ms(ms)) == ms.div_euclid(DAY_MS))
+}
+
+/// Returns the imports of a site, oldest first.
+pub fn imports<'a>(version: &'a v1::OwnerSettings, site: &str) -> impl Iterator<Item = &'a v1::Import> {
+    version.records.iter().filter_map(move |record| match &record.content {
+        Some(Content::Import(import)) if only_site(record) == site => Some(import),
+        _ => None,
+    })
+}
+
+/// Returns the events that the record of an import hides: its own, or those that it replaces.
+pub(super) fn hidden_events(site: &str, import: &v1::Import) -> Option<v1::HiddenEvents> {
+    let numbers = if import.state() == ImportState::Stored { &import.replaces[..] } else { &[import.number] };
+    let kinds = Vec::from_iter(numbers.iter().copied().map(import_kind));
+    (!kinds.is_empty()).then(|| v1::HiddenEvents {
+        site: site.to_owned(),
+        from_ms: import.from_ms,
+        to_ms: import.to_ms,
+        filters: vec![v1::Filter { dimension: KIND_FIELD.to_owned(), r#in: kinds, ..v1::Filter::default() }],
+        amount: None,
+    })
+}
+
+/// Adds the record of an import whose events are still to be sent, and returns its number.
+///
+/// `number` and `replaces` of the record follow from stored events. The site's other records raise and extend them.
+///
+/// # Errors
+/// If the site has too many imports.
+pub fn begin(version: &mut v1::OwnerSettings, mut record: v1::OwnerRecord) -> Result<u32, Refusal> {
+    let site = only_site(&record).to_owned();
+    let Some(Content::Import(import)) = &mut record.content else { unreachable!("the record has an import") };
+    for earlier in imports(version, &site) {
+        import.number = import.number.max(earlier.number.saturating_add(1));
+        if earlier.from_ms < import.to_ms && import.from_ms < earlier.to_ms {
+            import.replaces.push(earlier.number);
+        }
+    }
+    import.replaces.sort_unstable();
+    import.replaces.dedup();
+    let number = import.number;
+    record.id = record_id(&site, number);
+    version.records.push(record.clone());
+    check_limits(version, &record).map(|()| number)
+}
+
+/// Returns the id of the record of an import.
+pub fn record_id(site: &str, number: u32) -> String {
+    format!("import:{site}:{number}")
+}
+
+/// Lets an import count, once all its events are acknowledged.
+///
+/// # Errors
+/// If it was undone meanwhile.
+pub fn finish(version: &mut v1::OwnerSettings, id: &str) -> Result<(), Refusal> {
+    match version.records.iter_mut().find(|record| record.id == id).and_then(|record| record.content.as_mut())
+    {
+        Some(Content::Import(import)) if import.state() != ImportState::Undone => {
+            import.set_state(ImportState::Stored);
+            Ok(())
+        }
+        _ => Err(Refusal::Conflict("the import was undone while it was stored: repeat it".to_owned())),
+    }
+}
+
+/// Checks that the imported days of a site keep their dates in a time zone.
+pub(super) fn check_timezone(version: &v1::OwnerSettings, site: &str, name: &str) -> Result<(), Refusal> {
+    let Ok(timezone) = name.parse() else { return Ok(()) };
+    let is_moved = |import: &v1::Import| {
+        let [first, last] = [import.first_ms, import.last_ms].map(EventTime::from_unix_ms);
+        import.state() == ImportState::Stored && !keeps_dates(&timezone, first, last)
+    };
+    if imports(version, site).any(is_moved) {
+        return Err(Refusal::Conflict(format!(
+            "imported days would get other dates in {name}: undo the imports, change the time zone, and import the files again"
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::owner::Settings;
+    use proptest::prelude::*;
+
+    const SITE: &str = "a.example";
+
+    fn record(import: v1::Import) -> v1::OwnerRecord {
+        let content = Some(Content::Import(v1::Import { number: 1, ..import }));
+        v1::OwnerRecord { sites: vec![SITE.to_owned()], content, ..v1::OwnerRecord::default() }
+    }
+
+    #[test]
+    fn imported_days_keep_their_dates_in_every_zone_or_the_change_is_refused() {
+        let [first, last] = [20_000, 20_400].map(|days| EventTime::from_unix_ms(days * DAY_MS));
+        for name in ["Pacific/Kiritimati", "Pacific/Chatham", "Pacific/Pago_Pago", "Etc/GMT+12", "Asia/Tokyo"]
+        {
+            let timezone = name.parse().unwrap();
+            let time = time_of_day(&timezone, first, last);
+            assert!(keeps_dates(&timezone, first.plus(time), last.plus(time)), "{name}");
+        }
+        let time = time_of_day(&Timezone::default(), first, last);
+        let [first_ms, last_ms] = [first, last].map(|day| day.plus(time).as_unix_ms());
+        let import =
+            v1::Import { first_ms, last_ms, state: ImportState::Stored.into(), ..Default::default() };
+        let version = v1::OwnerSettings { records: vec![record(import)], ..Default::default() };
+        let allows = |name| check_timezone(&version, SITE, name).is_ok();
+        assert_eq!(
+            ["Pacific/Honolulu", "Pacific/Auckland", "Pacific/Kiritimati"].map(allows),
+            [true, true, false]
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn a_day_belongs_to_its_latest_stored_import(all in prop::collection::vec((0..6_i64, 1..6_i64, 0..3), 1..6)) {
+            let mut version = v1::OwnerSettings::default();
+            for &(first, days, state) in &all {
+                let import = v1::Import { from_ms: first * DAY_MS, to_ms: (first + days) * DAY_MS, state, ..Default::default() };
+                begin(&mut version, record(import)).unwrap();
+            }
+            let corrections = Settings::new(version.clone()).unwrap().corrections(SITE);
+            for time in (0..12).map(|day| EventTime::from_unix_ms(day * DAY_MS)) {
+                let covering = || imports(&version, SITE).filter(|import| (import.from_ms..import.to_ms).contains(&time.as_unix_ms()));
+                let counting = covering().filter(|import| {
+                    !corrections.hidden_at(SITE, time).any(|hidden| hidden.include_bare(&import_kind(import.number), "/"))
+                });
+                let latest = covering().filter(|import| import.state() == ImportState::Stored).last();
+                prop_assert_eq!(Vec::from_iter(counting), Vec::from_iter(latest));
+            }
+        }
+    }
+}

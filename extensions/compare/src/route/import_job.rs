@@ -1,0 +1,161 @@
+//! Steps of an import that ask or change the cluster.
+//!
+//! An interrupted import never counts, and its repetition gets another kind. So no attempt depends on what an earlier one has left.
+
+use super::{BUSY_RETRY, MAX_PAUSE, Source};
+use crate::export::Date;
+use crate::import::{Import, Limits, date};
+use crate::numbers::{count, day, read_table, text};
+use crate::{NumbersError, Request};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tidemark_coordinator::{ApiError, CoordinatorApi, is_lasting};
+use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::Content;
+use tidemark_model::owner::import::{self, IMPORTED_VIEWS, import_number};
+use tidemark_model::query::kind_filter_name;
+use tidemark_proto::v1;
+use tidemark_server::access::Caller;
+use tokio::time::{Instant, sleep};
+use tonic::Code;
+
+/// Rows of the queries for the days and kinds of a site.
+const MAX_ROWS: usize = 100_000;
+/// The first day must still be accepted when its last event arrives.
+const AGE_MARGIN: Duration = Duration::from_hours(24);
+/// Nodes refuse posts while their memory is full, until they have committed the earlier days.
+const POST_WITHIN: Duration = Duration::from_mins(10);
+
+pub(super) struct ImportJob {
+    pub(super) api: CoordinatorApi,
+    pub(super) caller: Caller,
+    pub(super) site: String,
+}
+
+/// Effect of an import.
+pub(super) struct Plan {
+    pub(super) record: v1::Import,
+    /// The record exists, and all its views count.
+    pub(super) is_known: bool,
+    pub(super) replaced_views: u64,
+}
+
+impl ImportJob {
+    /// Finds the days that an export can fill. `first_day` is its earliest one.
+    pub(super) async fn limits(&self, request: &Request, first_day: Date) -> Result<Limits, ApiError> {
+        let timezone = self.api.calendar(&self.site).timezone;
+        let today = date(&timezone, self.api.now());
+        let oldest = date(&timezone, self.api.imports_since().await?.max(EventTime::EPOCH).plus(AGE_MARGIN));
+        let own_days = v1::Query {
+            from: first_day.max(oldest).min(today).to_string(),
+            to: "now".to_owned(),
+            granularity: "1d".to_owned(),
+            measures: vec!["views".to_owned()],
+            ..v1::Query::default()
+        };
+        let end =
+            self.ask(own_days).await?.iter().filter(|row| count(row, 1) > 0).find_map(day).unwrap_or(today);
+        let wanted = request.from.unwrap_or(Date::MIN)
+            ..request.to.and_then(|to| to.tomorrow().ok()).unwrap_or(Date::MAX);
+        Ok(Limits { wanted, oldest, end })
+    }
+
+    pub(super) async fn plan(&self, import: &Import) -> Result<Plan, ApiError> {
+        let mut record = import.record();
+        let settings = self.api.settings().unwrap_or_default();
+        let counting = self.views_by_import(days_of(&record)).await?;
+        let is_whole = |earlier: &&v1::Import| {
+            earlier.digest == record.digest && counting.get(&earlier.number) == Some(&record.views)
+        };
+        if let Some(earlier) = import::imports(&settings.version, &self.site).find(is_whole) {
+            return Ok(Plan { record: earlier.clone(), is_known: true, replaced_views: 0 });
+        }
+        // Some imports have no record: those of other programs, and of earlier releases.
+        let stored = v1::Query { uncorrected: true, ..days_of(&record) };
+        record.replaces = self.views_by_import(stored.clone()).await?.into_keys().collect();
+        let since = self.api.imports_since().await?.max(EventTime::EPOCH);
+        let all = self
+            .views_by_import(v1::Query { from: since.to_string(), to: "now".to_owned(), ..stored })
+            .await?;
+        let numbers = import::imports(&settings.version, &self.site).map(|earlier| earlier.number);
+        record.number = numbers.chain(all.into_keys()).max().unwrap_or(0).saturating_add(1);
+        import
+            .check_visible(record.number, &settings.corrections(&self.site))
+            .map_err(|message| ApiError::of(Code::FailedPrecondition, message, None))?;
+        Ok(Plan { record, is_known: false, replaced_views: counting.into_values().sum() })
+    }
+
+    /// Sends the events, and lets them count once the cluster has exactly their views. Returns the number of the import.
+    pub(super) async fn store(&self, import: &Import, planned: v1::Import) -> Result<u32, ApiError> {
+        let stored = v1::Query { uncorrected: true, ..days_of(&planned) };
+        let views = planned.views;
+        let record = v1::OwnerRecord {
+            sites: vec![self.site.clone()],
+            author: self.caller.holder().unwrap_or("the command line").to_owned(),
+            created_ms: self.api.now().as_unix_ms(),
+            content: Some(Content::Import(planned)),
+            ..v1::OwnerRecord::default()
+        };
+        let number = self.api.change_settings(|version| import::begin(version, record.clone())).await?;
+        let failed = |cause: &str| format!("the import has failed, and none of it counts: {cause}");
+        for body in import.posts(number) {
+            let reply = self
+                .post(body)
+                .await
+                .map_err(|error| ApiError::of(Code::Unavailable, failed(&error.message), None))?;
+            if let Some(rejected) = reply["rejected"].get(0) {
+                return Err(ApiError::invalid(failed(
+                    rejected["message"].as_str().unwrap_or("a row was rejected"),
+                )));
+            }
+        }
+        let counted = self.views_by_import(stored).await?.get(&number).copied().unwrap_or(0);
+        if counted != views {
+            let cause = format!("the cluster has {counted} views of {views}. Import the file again");
+            return Err(ApiError::of(Code::Unavailable, failed(&cause), None));
+        }
+        let id = import::record_id(&self.site, number);
+        self.api.change_settings(|version| import::finish(version, &id)).await?;
+        Ok(number)
+    }
+
+    /// Returns the views of each import in the range of a query, by its number.
+    async fn views_by_import(&self, range: v1::Query) -> Result<BTreeMap<u32, u64>, ApiError> {
+        let group_by = vec![kind_filter_name(self.api.schema()).to_owned()];
+        let rows =
+            self.ask(v1::Query { group_by, measures: vec![IMPORTED_VIEWS.to_owned()], ..range }).await?;
+        Ok(rows.iter().filter_map(|row| Some((import_number(text(row, 0))?, count(row, 1)))).collect())
+    }
+
+    async fn ask(&self, query: v1::Query) -> Result<Vec<v1::Row>, ApiError> {
+        let source = Source { api: &self.api, caller: &self.caller };
+        match read_table(&source, v1::Query { site: self.site.clone(), ..query }, MAX_ROWS).await {
+            // A gap that stays, as after a restore, must not prevent imports for good.
+            Ok(table) if is_lasting(&table.facts) => Ok(table.rows),
+            Ok(_) => Err(ApiError::of(
+                Code::Unavailable,
+                "a part of the cluster does not answer: try again later, and see tidemark doctor",
+                Some(BUSY_RETRY),
+            )),
+            Err(NumbersError::Failed(error)) => Err(error),
+            Err(error) => Err(ApiError::invalid(error)),
+        }
+    }
+
+    async fn post(&self, body: String) -> Result<Value, ApiError> {
+        let deadline = Instant::now() + POST_WITHIN;
+        while Instant::now() < deadline {
+            match self.api.post_events(body.clone()).await {
+                Err(ApiError { retry_after: Some(pause), .. }) => sleep(pause.min(MAX_PAUSE)).await,
+                reply => return reply,
+            }
+        }
+        self.api.post_events(body).await
+    }
+}
+
+fn days_of(import: &v1::Import) -> v1::Query {
+    let [from, to] = [import.from_ms, import.to_ms].map(|ms| EventTime::from_unix_ms(ms).to_string());
+    v1::Query { from, to, ..v1::Query::default() }
+}
