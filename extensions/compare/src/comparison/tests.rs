@@ -201,3 +201,12 @@ async fn an_export_without_days_needs_a_range_and_compares_pages() {
     assert_eq!((comparison.rows.len(), comparison.days().len()), (2, 0));
     assert_eq!(comparison.rows[0].views, Counts { ours: 24 * 5, theirs: 5 });
 }
+
+#[tokio::test]
+async fn views_without_a_page_count_for_their_day_and_are_not_taken_for_rejected_events() {
+    let site = Site::new();
+    let export = site.export(false, "2026-12-11,(not set),7\n");
+    let (comparison, _) = site.compare(&export, CountedElsewhere::default(), 100).await;
+    let row = comparison.rows.iter().find(|row| row.url == WITHOUT_PAGE).unwrap();
+    assert_eq!((row.views, comparison.unexplained), (Counts { ours: 0, theirs: 7 }, -7));
+}

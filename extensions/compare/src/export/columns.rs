@@ -64,7 +64,7 @@ impl Product {
 }
 
 /// Column, with the kinds of its first values.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Column {
     /// Name in the layout.
     pub(super) name: String,
@@ -334,7 +334,7 @@ fn best_named(columns: &[Column], condition: impl Fn(&Column) -> bool) -> Guess 
     Guess::among((0..columns.len()).filter(|&at| ranks[at] == Some(best)).collect())
 }
 
-fn matching(columns: &[Column], condition: impl Fn(&Column) -> bool) -> Vec<usize> {
+pub(super) fn matching(columns: &[Column], condition: impl Fn(&Column) -> bool) -> Vec<usize> {
     (0..columns.len()).filter(|&at| condition(&columns[at])).collect()
 }
 

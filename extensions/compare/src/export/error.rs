@@ -89,7 +89,7 @@ pub enum ExportError {
         remedy: &'static str,
     },
     /// Correct the lines.
-    #[error("the export has no usable row{}", .0.as_ref().map_or_else(String::new, |problem| format!(": {problem}")))]
+    #[error("the export has no usable row: {}", .0.as_ref().map_or_else(|| "export days with page views".to_owned(), Problem::to_string))]
     NoRows(Option<Problem>),
 }
 

@@ -42,7 +42,7 @@ const ROW_BYTES: usize = 144;
 /// Memory of the parser, the decompressor, and the listed problems.
 const BUFFER_BYTES: usize = 1 << 20;
 /// Memory of the most tables with the most columns.
-const TABLES_BYTES: usize = 16 << 20;
+const TABLES_BYTES: usize = 24 << 20;
 /// Memory of columns for each byte of a small text.
 const COLUMN_BYTES: usize = 256;
 
@@ -152,7 +152,7 @@ impl Export {
         Ok(Self { layout, range: table.range, ..export })
     }
 
-    /// Returns an upper bound of the memory that [`read`](Self::read) takes beside `bytes`, with its result. Unpacks no ZIP file.
+    /// Returns an upper bound of the memory that [`read`](Self::read) takes beside `bytes`, with its result. Sizes in a ZIP file come from its directory.
     pub fn memory_bound(bytes: &[u8]) -> usize {
         let mut largest = 0;
         let mut tables = 0;

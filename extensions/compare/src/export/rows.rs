@@ -205,12 +205,15 @@ impl RowReader {
         if is_folded || is_undefined || is_placeholder(page) || names::is_others(page) {
             return Ok(String::new());
         }
-        if is_label && !page.starts_with('/') && !page.contains("://") {
+        if page.is_empty() {
+            // Without a day, or in a table that a person wrote, such a line may be a sum.
+            if matches!(columns.product, Product::Plain | Product::Matomo) || columns.date.is_none() {
+                return Err(
+                    "the page is missing: write its path, or (other) for views without a page".to_owned()
+                );
+            }
+        } else if is_label && !page.starts_with('/') && !page.contains("://") {
             return Err(format!("{:?} is a folder or no page: export the flat report", shorten(page)));
-        }
-        // In a table that a person wrote, such a line may be the sum of its day.
-        if page.is_empty() && columns.product == Product::Plain {
-            return Err("the page is missing: write its path, or (other) for views without a page".to_owned());
         }
         Ok(with_host(field(fields, columns.host), page))
     }

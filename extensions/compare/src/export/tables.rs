@@ -3,7 +3,7 @@
 //! A table begins at a header: a line with names and no values. The comments and titles above it give its name and its range. A column of
 //! segments divides a table into one for each segment, because segments count the same views.
 
-use super::columns::{Column, Fit, is_address};
+use super::columns::{Column, Fit, is_address, matching};
 use super::date::{self, DateOrder};
 use super::error::{list, shorten};
 use super::names::{self, Role};
@@ -22,7 +22,7 @@ const SAMPLE_BYTES: usize = 64 << 10;
 /// Characters that separate fields. The last of equally good ones is used.
 const DELIMITERS: [u8; 4] = *b"|\t;,";
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Table {
     /// Index of the file in the export.
     pub(super) file: usize,
@@ -69,113 +69,130 @@ impl Table {
         self.columns.iter().any(|column| column.hint.is_some())
     }
 
-    /// Returns a table for each segment, or the table itself.
-    fn divide(mut self, text: &str) -> Result<Vec<Self>, ExportError> {
-        self.segment_columns =
-            (0..self.columns.len()).filter(|&at| self.columns[at].has_segments()).collect();
-        let mut segments: Vec<String> = Vec::new();
-        if !self.segment_columns.is_empty() {
-            let mut records = self.records(text);
-            while let Some(record) = records.next() {
-                if record.flaw.is_some() || record.comment().is_some() || record.fields == self.header {
-                    continue;
-                }
-                let segment = self.segment_in(&record.fields);
-                if segment.is_empty() || names::is_sum(&segment) || segments.contains(&segment) {
-                    continue;
-                }
-                if segments.len() == MAX_TABLES {
-                    return Err(ExportError::TooManyTables);
-                }
-                segments.push(segment);
+    /// Returns the segments in the order of their first rows; none if the table has no column of segments.
+    fn segments(&self, text: &str) -> Result<Vec<String>, ExportError> {
+        let mut segments = Vec::new();
+        if self.segment_columns.is_empty() {
+            return Ok(segments);
+        }
+        let mut records = self.records(text);
+        while let Some(record) = records.next() {
+            if record.flaw.is_some() || record.comment().is_some() || record.fields == self.header {
+                continue;
             }
+            let segment = self.segment_in(&record.fields);
+            if segment.is_empty() || names::is_sum(&segment) || segments.contains(&segment) {
+                continue;
+            }
+            if segments.len() == MAX_TABLES {
+                return Err(ExportError::TooManyTables);
+            }
+            segments.push(segment);
         }
-        if segments.is_empty() {
-            return Ok(vec![self]);
-        }
-        let tables = segments.into_iter().map(|segment| Self {
-            title: Some(shorten(&segment)),
-            segment: Some(segment),
-            ..self.clone()
-        });
-        Ok(tables.collect())
+        Ok(segments)
     }
+}
+
+/// Table or segment that the user may choose.
+struct Candidate {
+    name: String,
+    /// Index in [`Tables::tables`].
+    table: usize,
+    segment: Option<String>,
+    fit: Option<Fit>,
+    is_for_all_users: bool,
 }
 
 /// Tables with pages in the files of an export.
 #[derive(Default)]
 pub(super) struct Tables {
     tables: Vec<Table>,
-    /// Name of each table.
-    names: Vec<String>,
-    /// Description of each file, for the case that none has a table.
-    contents: Vec<String>,
+    candidates: Vec<Candidate>,
+    /// Names of the files in a ZIP file.
+    file_names: Vec<String>,
 }
 
 impl Tables {
     pub(super) fn add_file(&mut self, file: usize, file_name: &str, text: &str) -> Result<(), ExportError> {
-        let survey = Survey::run(text, delimiter(text));
+        let survey = Survey::run(text, delimiter(text), MAX_TABLES - self.tables.len());
         if survey.is_cut_short && !survey.tables.is_empty() {
             return Err(ExportError::TooManyTables);
         }
         if !file_name.is_empty() {
-            self.contents.push(file_name.to_owned());
+            self.file_names.push(file_name.to_owned());
         } else if survey.tables.is_empty() {
             return Err(files::other_format(text).unwrap_or_else(|| no_table(text, &survey.first_columns)));
         }
         let is_alone = survey.tables.len() == 1;
-        for block in survey.tables {
-            for table in block.divide(text)? {
-                if self.tables.len() == MAX_TABLES {
-                    return Err(ExportError::TooManyTables);
-                }
-                let line = table.start.lines_before + 1;
-                let title = table.title.clone().unwrap_or_else(|| format!("table at line {line}"));
-                let mut name = match file_name {
-                    "" => title,
-                    _ if is_alone && table.segment.is_none() => file_name.to_owned(),
-                    _ => format!("{file_name}: {title}"),
-                };
-                if self.names.contains(&name) {
-                    name = format!("{name} (line {line})");
-                }
-                while self.names.contains(&name) {
-                    name = format!("{name} ({})", self.names.len() + 1);
-                }
-                self.names.push(name);
-                self.tables.push(Table { file, ..table });
+        for table in survey.tables {
+            let segments = table.segments(text)?;
+            if segments.is_empty() {
+                self.add_candidate(&table, None, file_name, is_alone)?;
             }
+            for segment in segments {
+                self.add_candidate(&table, Some(segment), file_name, is_alone)?;
+            }
+            self.tables.push(Table { file, ..table });
         }
         Ok(())
     }
 
+    /// Adds a candidate for the table that is pushed next.
+    fn add_candidate(
+        &mut self,
+        table: &Table,
+        segment: Option<String>,
+        file_name: &str,
+        is_alone: bool,
+    ) -> Result<(), ExportError> {
+        if self.candidates.len() == MAX_TABLES {
+            return Err(ExportError::TooManyTables);
+        }
+        let line = table.start.lines_before + 1;
+        let title = segment.as_deref().map(shorten).or_else(|| table.title.clone());
+        let title = title.unwrap_or_else(|| format!("table at line {line}"));
+        let is_for_all_users = names::is_all_users(&title);
+        let mut name = match file_name {
+            "" => title,
+            _ if is_alone && segment.is_none() => file_name.to_owned(),
+            _ => format!("{file_name}: {title}"),
+        };
+        if self.has_name(&name) {
+            name = format!("{name} (line {line})");
+        }
+        while self.has_name(&name) {
+            name = format!("{name} ({})", self.candidates.len() + 1);
+        }
+        let fit = Fit::new(&table.columns);
+        self.candidates.push(Candidate { name, table: self.tables.len(), segment, fit, is_for_all_users });
+        Ok(())
+    }
+
+    fn has_name(&self, name: &str) -> bool {
+        self.candidates.iter().any(|candidate| candidate.name == name)
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.candidates.iter().map(|candidate| candidate.name.clone()).collect()
+    }
+
     /// Returns the chosen table, or the one that fits best. Among equals, it is the one for all users.
     pub(super) fn choose(mut self, choice: &Choice, layout: &mut Layout) -> Result<Table, ExportError> {
-        let fits: Vec<Option<Fit>> = self.tables.iter().map(|table| Fit::new(&table.columns)).collect();
-        let Some(best) = fits.iter().max() else {
-            return Err(ExportError::NoTable { found: format!("its files are {}", list(&self.contents)) });
+        let ranks = self.candidates.iter().map(|candidate| (candidate.fit, candidate.is_for_all_users));
+        let Some(best) = ranks.max() else {
+            return Err(ExportError::NoTable { found: format!("its files are {}", list(&self.file_names)) });
         };
-        layout.tables = self.names;
-        let mut candidates: Vec<usize> = (0..fits.len()).collect();
-        if let Some(name) = &choice.table {
-            candidates.retain(|&at| layout.tables[at] == *name);
-            if candidates.is_empty() {
-                return Err(ExportError::question("table", Some(name), &layout.tables, layout));
-            }
-        } else {
-            candidates.retain(|&at| fits[at] == *best);
-            let mut for_all_users = candidates.clone();
-            for_all_users.retain(|&at| self.tables[at].title.as_deref().is_some_and(names::is_all_users));
-            if !for_all_users.is_empty() {
-                candidates = for_all_users;
-            }
+        layout.tables = self.names();
+        match choice.table.as_deref() {
+            Some(name) if self.has_name(name) => self.candidates.retain(|candidate| candidate.name == name),
+            Some(name) => return Err(ExportError::question("table", Some(name), &layout.tables, layout)),
+            None => self.candidates.retain(|candidate| (candidate.fit, candidate.is_for_all_users) == best),
         }
-        let [at] = candidates[..] else {
-            let names: Vec<String> = candidates.iter().map(|&at| layout.tables[at].clone()).collect();
-            return Err(ExportError::question("table", None, &names, layout));
+        let [chosen] = self.candidates.as_slice() else {
+            return Err(ExportError::question("table", None, &self.names(), layout));
         };
-        layout.table.clone_from(&layout.tables[at]);
-        Ok(self.tables.swap_remove(at))
+        layout.table.clone_from(&chosen.name);
+        Ok(Table { segment: chosen.segment.clone(), ..self.tables.swap_remove(chosen.table) })
     }
 }
 
@@ -192,7 +209,7 @@ fn no_table(text: &str, columns: &[String]) -> ExportError {
 fn delimiter(text: &str) -> u8 {
     let head = &text[..text.floor_char_boundary(SAMPLE_BYTES)];
     let best = DELIMITERS.into_iter().max_by_key(|&delimiter| {
-        let survey = Survey::run(head, delimiter);
+        let survey = Survey::run(head, delimiter, MAX_TABLES);
         let fit = survey.tables.iter().map(|table| (Fit::new(&table.columns), table.columns.len())).max();
         (fit, head.bytes().filter(|&byte| byte == delimiter).count())
     });
@@ -221,7 +238,14 @@ impl Preamble {
             // Only the last two dates count: an earlier one may be that of the export.
             self.range = self.first_day.replace(day).filter(|&first| first <= day).map(|first| (first, day));
         } else if !comment.is_empty() {
-            self.title = Some(shorten(comment));
+            self.add_title(comment);
+        }
+    }
+
+    /// Keeps the title that is nearest to the header, unless an earlier one names all users.
+    fn add_title(&mut self, title: &str) {
+        if !self.title.as_deref().is_some_and(names::is_all_users) {
+            self.title = Some(shorten(title));
         }
     }
 }
@@ -240,12 +264,12 @@ struct Survey {
 }
 
 impl Survey {
-    fn run(text: &str, delimiter: u8) -> Self {
+    fn run(text: &str, delimiter: u8, max_tables: usize) -> Self {
         let mut survey = Self::default();
         let mut records = Records::new(text, delimiter, Position::default());
         while let Some(record) = records.next() {
             survey.add(record, delimiter);
-            if survey.headers > MAX_HEADERS || survey.tables.len() > MAX_TABLES {
+            if survey.headers > MAX_HEADERS || survey.tables.len() > max_tables {
                 survey.is_cut_short = true;
                 break;
             }
@@ -263,7 +287,7 @@ impl Survey {
             self.preamble = Preamble::default();
         } else if filled == 1 && !record.filled().any(is_value) {
             self.preamble.offset.get_or_insert(record.start.offset);
-            self.preamble.title = record.filled().next().map(shorten);
+            self.preamble.add_title(record.fields.as_slice());
         } else if filled > 1 && self.is_header(record) {
             self.begin_table(record, delimiter);
         } else {
@@ -336,7 +360,8 @@ impl Survey {
     fn finish_table(&mut self, end_offset: usize) {
         let Some(table) = self.current.take() else { return };
         if Fit::new(&table.columns).is_some() {
-            self.tables.push(Table { end_offset, ..table });
+            let segment_columns = matching(&table.columns, Column::has_segments);
+            self.tables.push(Table { segment_columns, end_offset, ..table });
         } else if self.first_columns.is_empty() && table.rows > 0 {
             self.first_columns = table.columns.into_iter().map(|column| column.name).collect();
         }

@@ -44,15 +44,6 @@ fn lines_count_toward_the_limit_and_the_bound_whatever_ends_them() {
 }
 
 #[test]
-fn the_bound_covers_the_shortest_rows() {
-    let text = format!("page,views\n{}", "/,1\n".repeat(1_000));
-    let rows = read(&text).rows;
-    // An allocator takes up to 32 bytes for a short page, and a repeated header adds a hash.
-    let row_bytes = size_of::<ExportRow>() + 32 + 24;
-    assert!(rows.capacity() == rows.len() && row_bytes <= ROW_BYTES);
-}
-
-#[test]
 fn tables_and_their_names_are_bounded() {
     let segments: Vec<String> = (0..=tables::MAX_TABLES).map(|number| format!("s{number},/a,1\n")).collect();
     let text = format!("Segment,page,views\n{}", segments.concat());

@@ -279,6 +279,7 @@ fn three_years_of_history_are_read_with_their_first_and_last_day() {
 
 #[test]
 fn a_sum_is_skipped_in_any_language() {
+    assert_eq!(rows(&read("name,pageviews\n/a,1\n,1\n")), ["- /a 1 -"]);
     for sum in ["Total général", "Yhteensä"] {
         assert_eq!(rows(&read(&format!("page,views\n/a,1\n/b,2\n{sum},3\n"))), ["- /a 1 -", "- /b 2 -"]);
     }
