@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * The id is a hash of the content. So writers need no agreement, retries are idempotent, and a cached record never becomes outdated.
-//!   The steps of a goal are the exception: the last writer wins, and readers fetch goals again.
+//!   The steps and the new name of a goal are the exception: the last writer wins, and readers fetch goals again.
 //! * The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
 
 use crate::store::{Store, StoreError};
@@ -66,9 +66,10 @@ impl SiteRecord for Goal {
     }
 
     fn for_site(self, site: &str) -> Self {
-        // The id leaves out the steps, so that a goal keeps it when they change.
-        let content = Self { id: String::new(), site: site.to_owned(), steps: None, ..self };
-        Self { id: hash(&content.encode_to_vec()), steps: self.steps, ..content }
+        // The id leaves out the steps and a later name, so that a goal keeps it when they change.
+        let content =
+            Self { id: String::new(), site: site.to_owned(), steps: None, new_name: String::new(), ..self };
+        Self { id: hash(&content.encode_to_vec()), steps: self.steps, new_name: self.new_name, ..content }
     }
 }
 

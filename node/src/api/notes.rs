@@ -1,7 +1,7 @@
 //! `NoteStore`: notes, goals, shared links, sign-outs and deliveries, for coordinators.
 
 use crate::api::sign_outs::SignOutCache;
-use crate::api::site_records::{CACHE_TTL, RecordCache, RecordRequest, RecordRules};
+use crate::api::site_records::{CACHE_TTL, RecordCache, RecordRequest, RecordRules, current_name};
 use crate::committed::history::NodeHistory;
 use crate::query::change_notifier::ChangeNotifier;
 use std::sync::Arc;
@@ -80,7 +80,11 @@ impl v1::note_store_server::NoteStore for NoteService {
     ) -> Result<Response<v1::GoalsReply>, Status> {
         let v1::GoalsRequest { site, add, delete } = request.into_inner();
         let changed_site = (add.is_some() || delete.is_some()).then(|| site.clone());
-        let goals = self.apply(&self.goals, RecordRequest { site, add, delete }).await?;
+        let mut goals = self.apply(&self.goals, RecordRequest { site, add, delete }).await?;
+        for goal in &mut goals {
+            goal.name = current_name(goal).to_owned();
+            goal.new_name.clear();
+        }
         if let Some(site) = changed_site {
             tokio::spawn(renew_live_answers(Arc::clone(&self.changes), site));
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_history::site_records::{self, SiteRecord};
 use tidemark_history::store::{Store, StoreError};
+use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tokio::time::Instant;
@@ -31,6 +32,11 @@ pub(super) trait RecordRules: SiteRecord {
     /// Returns the record as a duplicate of it changes it.
     fn amended_by(&self, _duplicate: Self) -> Option<Self> {
         None
+    }
+
+    /// Checks a record to add against those that exist. Nodes that add records at the same moment do not see each other's.
+    fn check_among(&self, _existing: &[Self]) -> Result<(), String> {
+        Ok(())
     }
 
     /// Adapts a new record to one that exists.
@@ -63,13 +69,40 @@ impl RecordRules for v1::Goal {
     }
 
     fn amended_by(&self, duplicate: Self) -> Option<Self> {
-        Some(Self { steps: Some(duplicate.steps?), ..self.clone() })
+        let mut amended = self.clone();
+        amended.steps = duplicate.steps.or(amended.steps);
+        if !duplicate.new_name.is_empty() {
+            amended.new_name = duplicate.new_name;
+        }
+        (amended != *self).then_some(amended)
+    }
+
+    fn check_among(&self, existing: &[Self]) -> Result<(), String> {
+        let is_change = !self.new_name.is_empty();
+        let name = current_name(self);
+        match existing.iter().find(|other| other.is_duplicate(self)) {
+            Some(_) if !is_change => return Ok(()),
+            // Goals of earlier releases may share a name, and their steps can still change.
+            Some(known) if known.id == self.id && current_name(known) == name => return Ok(()),
+            Some(known) if known.id == self.id => {}
+            None if !is_change => {}
+            _ => return Err("the goal is gone: add it again".to_owned()),
+        }
+        let mut others = existing.iter().filter(|other| !other.is_duplicate(self));
+        if others.any(|other| current_name(other).to_lowercase() == name.to_lowercase()) {
+            return Err(format!("another goal has the name {}: choose a different one", quoted(name)));
+        }
+        Ok(())
     }
 
     /// The order decides which goal gets refunds, so a new goal is the last one whatever the clocks say.
     fn follow(&mut self, earlier: &Self) {
         self.created_ms = self.created_ms.max(earlier.created_ms.saturating_add(1));
     }
+}
+
+pub(super) fn current_name(goal: &v1::Goal) -> &str {
+    if goal.new_name.is_empty() { &goal.name } else { &goal.new_name }
 }
 
 impl RecordRules for v1::SharedLink {
@@ -142,6 +175,7 @@ impl<R: RecordRules> CachedFolder<R> {
             self.delete_first(store, &site, |record| record.id() == id && belongs_to(record, &site)).await?;
         }
         if let Some(mut record) = add {
+            record.check_among(&self.records).map_err(Status::failed_precondition)?;
             for earlier in &self.records {
                 record.follow(earlier);
             }

@@ -50,7 +50,7 @@ async fn goals_are_checked_and_bounded() {
         assert_eq!((status, &reply["field"]), (400, &json!(field)), "{goal}: {reply}");
     }
     for number in (0..20).chain([0]) {
-        let goal = json!({ "name": "a", "kind": format!("{number:064}") });
+        let goal = json!({ "name": number.to_string(), "kind": format!("{number:064}") });
         assert_eq!(cluster.http.post(PATH, goal.to_string()).await.0, 200);
     }
     let (status, reply) = cluster.http.post(PATH, json!({ "name": "a", "url": "/" }).to_string()).await;
@@ -78,4 +78,31 @@ async fn steps_change_while_their_goal_keeps_its_id_and_name() {
     until("the other node has the steps", async || listed(&cluster, PATH).await == expected).await;
     let goal = json!({ "name": "c", "kind": "purchase", "steps": [] });
     assert_eq!(cluster.http.post(PATH, goal.to_string()).await.1, without_steps);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_renamed_goal_keeps_its_id_place_and_steps_and_no_two_goals_share_a_name() {
+    let mut cluster = cluster_with_sites(2).await;
+    let post = async |goal: Value| cluster.http.post(PATH, goal.to_string()).await;
+    post(json!({ "name": "Orders", "kind": "purchase", "steps": steps(1) })).await;
+    let (_, mut expected) = post(json!({ "name": "Käufe", "url": "/thanks" })).await;
+    let id = expected["goals"][0]["id"].clone();
+    expected["goals"][0]["name"] = json!("Sales");
+    assert_eq!(post(json!({ "id": id, "name": "Sales", "kind": "purchase" })).await, (200, expected.clone()));
+    for (goal, problem) in [
+        (json!({ "name": "sales", "kind": "donate" }), "another goal has the name"),
+        (json!({ "id": id, "name": "KÄUFE", "kind": "purchase" }), "another goal has the name"),
+        (json!({ "id": id, "name": "Gifts", "kind": "donate" }), "the goal is gone"),
+        (json!({ "id": "0", "name": "Gifts", "url": "/thanks", "steps": steps(2) }), "the goal is gone"),
+    ] {
+        let (status, reply) = post(goal).await;
+        assert!(status == 400 && reply["message"].as_str().unwrap().starts_with(problem), "{reply}");
+    }
+    for node in [None, Some(0)] {
+        if let Some(node) = node {
+            cluster.stop_node(node).await;
+        }
+        until("the node has the new name", async || listed(&cluster, PATH).await == expected).await;
+    }
+    assert_eq!(cluster.http.get("/v1/query?site=example.com&filter=goal=Sales").await.0, 200);
 }

@@ -57,7 +57,7 @@ trait NewRecord: DeserializeOwned + Send + 'static {
 
 pub(super) fn routes() -> Routes<Arc<AppState>> {
     let notes = ["List the notes of a site", "Add a note", "Delete a note"];
-    let goals = ["List the goals of a site", "Add a goal", "Delete a goal"];
+    let goals = ["List the goals of a site", "Add a goal, or change it", "Delete a goal"];
     let links = ["List the shared links of a site", "Make a shared link", "Revoke a shared link"];
     declare::<notes::NewNote>("/v1/notes", "dashboard.md#notes", notes)
         .merge(declare::<goals::NewGoal>("/v1/goals", "goals.md#over-http", goals))

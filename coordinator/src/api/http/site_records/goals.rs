@@ -21,11 +21,14 @@ const URL: Field =
     Field::optional("url", Text).about("Page, or a pattern like `/orders/*`, in place of `kind`.");
 const STEPS: Field = Field::optional("steps", List(&Object("GoalStep", &[KIND, URL])))
     .about("Up to five earlier steps. They replace those of a goal with the same `kind` or `url`.");
+const CHANGED: Field =
+    Field::optional("id", Text).about("A goal with this `kind` or `url`, which gets the name.");
 const GOAL: Shape = Object("Goal", &[Field::required("id", Text), NAME, KIND, URL, STEPS]);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewGoal {
+    id: Option<String>,
     name: String,
     kind: Option<String>,
     url: Option<String>,
@@ -63,7 +66,7 @@ impl NewRecord for NewGoal {
 
     const NOUN: &str = "goal";
     const EXAMPLE: &str = r#"{"name": "Subscriptions", "kind": "subscribe"}"#;
-    const REQUEST: Shape = Object("NewGoal", &[NAME, KIND, URL, STEPS]);
+    const REQUEST: Shape = Object("NewGoal", &[CHANGED, NAME, KIND, URL, STEPS]);
     const REPLY: Shape = Object("Goals", &[Field::required("goals", List(&GOAL))]);
 
     fn check(self, app: &AppState, site: &str) -> Result<v1::Goal, ApiError> {
@@ -71,7 +74,18 @@ impl NewRecord for NewGoal {
         let last = NewStep { kind: self.kind, url: self.url }.check(site, "")?;
         let steps = self.steps.map(|steps| check_steps(steps, &last, site)).transpose()?;
         let created_ms = app.queries.now().as_unix_ms();
-        Ok(v1::Goal { name, created_ms, kind: last.kind, url: last.url, steps, ..v1::Goal::default() })
+        let new_name = if self.id.is_some() { name.clone() } else { String::new() };
+        let id = self.id.unwrap_or_default();
+        Ok(v1::Goal {
+            id,
+            site: String::new(),
+            created_ms,
+            name,
+            kind: last.kind,
+            url: last.url,
+            steps,
+            new_name,
+        })
     }
 
     async fn exchange(
