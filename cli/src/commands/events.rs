@@ -213,8 +213,8 @@ impl EventsOptions {
             filters: url.into_iter().chain(self.conditions.clone()).collect(),
             visitor: text(&self.visitor),
             limit: self.limit.unwrap_or_default(),
-            before: String::new(),
             timezone: text(&self.timezone),
+            ..v1::EventsRequest::default()
         }
     }
 

@@ -563,3 +563,33 @@ async fn the_prices_in_carts_attract_no_refunds() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_order_of_any_door_is_found_by_its_id_before_and_after_its_commit() {
+    let rig = start().await;
+    let order = |id: &str, url: &str| json!({"site": SITE, "kind": "purchase", "id": id, "url": url, "values": {"revenue_cents": 990}});
+    let mut of_page = order("1017", "/page");
+    of_page["url"] = json!(format!("{PAGE}/page"));
+    let post = json!({"site": SITE, "events": [of_page, {"url": "/"}]});
+    assert!(TestEdge::status(rig.beacon(&post)).await.is_success());
+    let rows =
+        json!([order("1018", "/server"), {"site": SITE, "kind": "signup", "id": "s-1", "url": "/join"}]);
+    assert_eq!(http(&rig).post("/v1/events", rows.to_string()).await.1["accepted"], 2);
+    until_rows(&rig, "measures=count(purchase)", json!([[2]])).await;
+
+    for is_committed in [false, true] {
+        if is_committed {
+            rig.clock.set(NOW.plus(Duration::from_mins(10)));
+            rig.cluster.as_ref().unwrap().until_committed().await;
+        }
+        for (id, expected) in
+            [("1017", &["/page"][..]), ("1018", &["/server"]), ("s-1", &["/join"]), ("101", &[])]
+        {
+            let (_, reply) = http(&rig).get(&format!("/v1/events?site={SITE}&order={id}")).await;
+            let reply: Value = serde_json::from_str(&reply).unwrap();
+            let urls = Vec::from_iter(reply["events"].as_array().unwrap().iter().map(|event| &event["url"]));
+            assert_eq!(urls, expected, "{id}: {reply}");
+        }
+    }
+    assert_eq!(http(&rig).get("/v1/events?site=*&order=1017").await.0, 400);
+}

@@ -6,6 +6,7 @@ mod newest;
 pub use block::stored_event;
 pub use newest::NewestEvents;
 
+use crate::data::blocks::order::stored::SentId;
 use crate::data::calendar::Calendar;
 use crate::data::events::event::visitor_hash;
 use crate::data::events::event_id::EventId;
@@ -37,6 +38,8 @@ pub struct EventSearch {
     pub filters: Vec<(EventField, Predicate)>,
     /// Hashes of the visitor; empty for all visitors. A text can be a name and a hash.
     pub visitors: Vec<u64>,
+    /// Id that the events were sent with.
+    pub order: Option<SentId>,
     /// Only older events are found.
     pub before: Option<EventCursor>,
     /// Largest number of events.
@@ -114,7 +117,12 @@ impl EventSearch {
             text => Some(text.parse().map_err(|error: &str| QueryError::new("before", error))?),
         };
         let filters = parse_filters(&wire.filters, schema)?;
-        Ok(Self { site, from, to, filters, visitors: visitors(&wire.visitor), before, limit })
+        let order = match (wire.order.trim(), site.only()) {
+            ("", _) => None,
+            (id, Some(site)) => Some(SentId::new(site, id)),
+            (_, None) => return Err(QueryError::new("order", "belongs to one site: name that site")),
+        };
+        Ok(Self { site, from, to, filters, visitors: visitors(&wire.visitor), order, before, limit })
     }
 
     /// Applies [`Predicate::match_urls`] to all conditions.

@@ -47,6 +47,7 @@ pub(super) fn check_search(wire: &v1::EventsRequest) -> Result<(), QueryError> {
         check_name(field, text)?;
     }
     check_length("visitor", &wire.visitor, MAX_VALUE_BYTES)?;
+    check_length("order", &wire.order, MAX_VALUE_BYTES)?;
     check_filters(&wire.filters)
 }
 

@@ -26,6 +26,13 @@ impl EventSearch {
         // The last events of a block are mostly the newest ones.
         for row in self.matching(block, events).into_iter().rev() {
             let at = events[row as usize] as usize;
+            if self
+                .order
+                .as_ref()
+                .is_some_and(|order| !order.matches(id.producer, id.seq, block.text(block.kind[at])))
+            {
+                continue;
+            }
             let time_ms = block.time_ms[at];
             let event_id = || EventId::of((id.producer, id.shard.get(), id.seq), bucket, row);
             if self.before.is_none() && !newest.admits(time_ms) {

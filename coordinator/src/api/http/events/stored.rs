@@ -1,6 +1,6 @@
 //! `GET /v1/events`: single events. `GET /v1/events/follow`: the same as server-sent events.
 //!
-//! The parameters are `site`, `from`, `to`, `filter`, `visitor`, `limit`, `before`, `timezone`, `format` and `bom`. The stream has events named
+//! The parameters are `site`, `from`, `to`, `filter`, `visitor`, `order`, `limit`, `before`, `timezone`, `format` and `bom`. The stream has events named
 //! `events`, with the JSON of `GET /v1/events`, the oldest event first. It begins with the newest events that exist.
 
 use super::export::{ExportParameters, event_pages};
@@ -114,12 +114,13 @@ fn parse(
             "from" => params::set_once(&mut request.from, name, value)?,
             "to" => params::set_once(&mut request.to, name, value)?,
             "visitor" => params::set_once(&mut request.visitor, name, value)?,
+            "order" => params::set_once(&mut request.order, name, value)?,
             "before" => params::set_once(&mut request.before, name, value)?,
             "timezone" => params::set_once(&mut request.timezone, name, value)?,
             "limit" => params::set_once(&mut limit, name, value)?,
             "filter" => request.filters.push(params::filter(&value)?),
             _ => {
-                let parameter_names = "site, from, to, filter, visitor, limit, before, timezone, format and bom; with Arrow or Parquet also buckets and partial";
+                let parameter_names = "site, from, to, filter, visitor, order, limit, before, timezone, format and bom; with Arrow or Parquet also buckets and partial";
                 return Err(ApiError::invalid_field(
                     name,
                     format!("is not a parameter: give {parameter_names}"),

@@ -121,6 +121,7 @@ pub(super) const SEARCH: &[Field] = &[
     FILTER,
     TIMEZONE,
     Field::optional("visitor", Text).about("Name or hash of a visitor."),
+    Field::optional("order", Text).about("Id that was sent with an order."),
     Field::optional("before", Text).about("The `next` of the previous reply."),
 ];
 

@@ -188,6 +188,10 @@ impl GroupSearch<'_> {
         let shards = self.integers(TableColumn::Shard, &rows)?;
         let positions = self.integers(TableColumn::Position, &rows)?;
         let origins = self.integers(TableColumn::Origin, &rows)?;
+        let order = match &self.of.search.order {
+            Some(order) => Some((order, self.texts(TableColumn::Kind, &rows)?)),
+            None => None,
+        };
         for (at, (&row, &time_ms)) in rows.iter().zip(&times).enumerate() {
             let flush = self.origins.get(origins[at] as usize).ok_or("an event has no origin")?;
             // A forgotten event has no position.
@@ -200,6 +204,11 @@ impl GroupSearch<'_> {
                 .get(at)
                 .and_then(|&id| producers.get(id as usize))
                 .ok_or("a column ends early")?;
+            if let Some((order, (kinds, kind_ids))) = &order
+                && !order.matches(*producer, seqs[at], kinds.get(kind_ids[at]))
+            {
+                continue;
+            }
             let place = EventCursor {
                 time_ms,
                 id: EventId::of((*producer, shard, seqs[at]), flush.0, position as u32),

@@ -7,6 +7,7 @@ use super::claim::Contest;
 use crate::data::blocks::block::ProducerId;
 use crate::data::blocks::derived_id::DerivedId;
 use crate::data::events::refund::{KINDS, PREFIXES, amount_kind};
+use crate::data::web::canonical::{site_name, site_spellings};
 use tidemark_proto::v1;
 
 /// Returns the [`v1::StoredEvent::order_key`] of an event in a block. The event has the name of its site.
@@ -18,6 +19,29 @@ pub(crate) fn order_key(producer: ProducerId, seq: u64, event: &v1::Event) -> u6
         DerivedId::for_order(&site, &kind, seq.max(1)).seq
     } else {
         0
+    }
+}
+
+/// Id that a sender has given to an order, in the form in which blocks keep it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SentId {
+    site: String,
+    /// One for each spelling of the site.
+    hashes: Vec<u64>,
+}
+
+impl SentId {
+    pub(crate) fn new(site: &str, id: &str) -> Self {
+        let hash = |spelling: &String| DerivedId::of_event(spelling, id.as_bytes(), None).seq.max(1);
+        Self { site: site_name(site).into_owned(), hashes: site_spellings(site).iter().map(hash).collect() }
+    }
+
+    /// Returns true if an event of this kind, in the block with this identity, was sent with the id.
+    pub fn matches(&self, producer: ProducerId, seq: u64, kind: &str) -> bool {
+        if producer.has_winners() {
+            return self.hashes.iter().any(|&hash| DerivedId::for_order(&self.site, kind, hash).seq == seq);
+        }
+        producer.has_single_events() && self.hashes.contains(&seq.max(1))
     }
 }
 
