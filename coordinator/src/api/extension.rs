@@ -235,6 +235,14 @@ impl CoordinatorApi {
         Box::pin(async move { Ok(EventTime::from_unix_ms(asking.await?.imports_since_ms)) })
     }
 
+    /// Returns the person whom the secret of a link signs in, and leaves the link unused.
+    ///
+    /// # Errors
+    /// If the link has expired or was used.
+    pub fn invited_person<'a>(&'a self, secret: &'a str) -> BoxFuture<'a, Result<v1::Person, ApiError>> {
+        Box::pin(super::http::invited_person(&self.0, secret))
+    }
+
     /// Uses up the secret of a link, and returns a token of its person. A person without a name gets this one. The address may be empty.
     ///
     /// # Errors

@@ -552,3 +552,89 @@ async fn a_star_moves_a_folder_only_at_the_end_of_both_addresses() {
         owner.get(&format!("/v1/query?site={SHOP}&from=-1d&groupBy=url&measures=count(purchase)")).await;
     assert_eq!(pages["rows"], json!([["/news/", 1], ["/news/a", 1]]));
 }
+
+#[tokio::test]
+async fn a_role_changes_without_a_new_link_once_its_person_has_joined() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    let invitation = owner.invite("Vera", "viewer", SHOP).await;
+    let change = |id: &Value, role: &str| json!({"id": id, "name": "Vera", "role": role, "sites": [SHOP], "link": false});
+    for id in [&Value::Null, &invitation["id"]] {
+        assert_eq!(owner.send(Method::POST, "/v1/settings/people", change(id, "editor")).await.status(), 400);
+    }
+    let vera = owner.join(&invitation).await.unwrap();
+    for (role, edited) in [("editor", json!([SHOP])), ("viewer", json!([]))] {
+        let reply = owner.post("/v1/settings/people", change(&invitation["id"], role)).await;
+        assert_eq!(reply, json!({"id": invitation["id"]}));
+        until("the role applies", async || vera.get("/v1/settings").await["editorOf"] == edited).await;
+    }
+}
+
+#[tokio::test]
+async fn the_preview_of_a_link_names_its_person_and_leaves_it_unused() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    let invitation = owner.invite("Vera", "viewer", SHOP).await;
+    let preview = json!({"secret": invitation["secret"], "preview": true});
+    let reply = owner.send(Method::POST, "/session-by-link", &preview).await;
+    assert!(!reply.headers().contains_key("set-cookie"));
+    assert_eq!(reply.json::<Value>().await.unwrap(), json!({"name": "Vera", "role": "viewer"}));
+    assert!(owner.join(&invitation).await.is_some());
+    assert_eq!(owner.send(Method::POST, "/session-by-link", &preview).await.status(), 401);
+}
+
+#[tokio::test]
+async fn no_address_gets_the_same_mail_twice() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    for (interval, to, status) in [
+        ("weekly", ["ann@example.com", "ANN@example.com"], 200),
+        ("weekly", ["bo@example.com", "Ann@example.com"], 400),
+        ("daily", ["ann@example.com", "bo@example.com"], 200),
+    ] {
+        let mail = json!({"site": SHOP, "interval": interval, "to": to});
+        assert_eq!(owner.send(Method::POST, MAILS, mail).await.status(), status, "{interval} {to:?}");
+    }
+    let records = owner.get(&format!("/v1/settings?site={SHOP}")).await["records"].take();
+    let weekly = records.as_array().unwrap().iter().find(|record| record["interval"] == "weekly");
+    assert_eq!(weekly.unwrap()["to"], json!(["ann@example.com"]));
+}
+
+#[tokio::test]
+async fn other_hosts_include_plain_test_pages_and_leave_the_sites_own_ports_counting() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    let origins = ["localhost:3000", "https://localhost:3000", "pay.example", "192.0.2.1"];
+    owner.post("/v1/settings/sites", json!({"site": SHOP, "timezone": "UTC", "origins": origins})).await;
+    let is_taken = async |origin: &str| {
+        let request = owner.client.post(format!("{}/r/v1/collect", owner.server)).header("origin", origin);
+        request
+            .json(&json!({"site": SHOP, "events": [{"url": "/"}]}))
+            .send()
+            .await
+            .unwrap()
+            .status()
+            .is_success()
+    };
+    until("the edge has the origins", async || is_taken("https://pay.example").await).await;
+    for (origin, expected) in [
+        ("http://localhost:3000", true),
+        ("http://192.0.2.1", true),
+        ("https://shop.example:8443", true),
+        ("http://localhost:3001", false),
+        ("http://pay.example", false),
+    ] {
+        assert_eq!(is_taken(origin).await, expected, "{origin}");
+    }
+}
+
+#[tokio::test]
+async fn a_viewer_learns_of_the_removal_of_its_own_site_only() {
+    let OneServer { owner, .. } = &OneServer::start().await;
+    let local = owner.join(&owner.invite("Lo", "owner", SHOP).await).await.unwrap();
+    for site in [SHOP, "other.example"] {
+        owner.post("/v1/settings/removals", json!({"site": site, "confirmation": site})).await;
+    }
+    let records = local.get("/v1/settings").await["records"].take();
+    let [removal] = &records.as_array().unwrap()[..] else { panic!("{records}") };
+    assert_eq!(
+        json!([removal["kind"], removal["sites"], removal["canChange"]]),
+        json!(["removal", [SHOP], false])
+    );
+}

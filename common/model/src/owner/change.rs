@@ -99,6 +99,11 @@ pub fn put(
                         "you cannot change your own rights: ask another owner".to_owned(),
                     ));
                 }
+                if person.invitation_hash.is_empty() && before.keys.is_empty() {
+                    return Err(Refusal::Conflict(
+                        "this person has not joined yet: make a new link".to_owned(),
+                    ));
+                }
                 person.keys.clone_from(&before.keys);
                 person.email.clone_from(&before.email);
             }
@@ -110,6 +115,7 @@ pub fn put(
             _ => return Err(Refusal::Conflict("another record has this id: leave the id out".to_owned())),
         }
     }
+    check_receivers(version, &record)?;
     record.author.clone_from(&author.holder);
     match position {
         Some(position) => version.records[position] = record.clone(),
@@ -121,6 +127,24 @@ pub fn put(
     }
     // A full site can still be removed.
     if matches!(record.content, Some(Content::Removal(_))) { Ok(()) } else { check_limits(version, &record) }
+}
+
+/// Refuses a mail that one of its receivers would get twice. A suspended mail counts, because it can be resumed.
+fn check_receivers(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
+    let Some(Content::Mail(mail)) = &added.content else { return Ok(()) };
+    for record in version.records.iter().filter(|record| record.sites == added.sites) {
+        if let Some(Content::Mail(other)) = &record.content
+            && other.interval == mail.interval
+            && let Some(to) =
+                mail.to.iter().find(|to| other.to.iter().any(|other| other.eq_ignore_ascii_case(to)))
+        {
+            let (interval, site) = (&mail.interval, only_site(added));
+            return Err(Refusal::Conflict(format!(
+                "{to} gets the {interval} mail of {site} already: leave that address out"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {

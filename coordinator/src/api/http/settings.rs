@@ -7,7 +7,7 @@ mod records;
 mod sign_in;
 
 pub use sign_in::MailedLink;
-pub(crate) use sign_in::{join, links_for_address};
+pub(crate) use sign_in::{invited_person, join, links_for_address};
 
 use super::params::Pairs;
 use super::site_records::{BODY_TIMEOUT, check_known, permitted_site, random_bytes};
@@ -159,7 +159,7 @@ async fn list(
         let exists = !followed.settings.is_removed(only_site(record));
         let is_shown = match &record.content {
             Some(Content::Site(_)) => exists && includes(&viewed, only_site(record)),
-            Some(Content::Removal(_)) => includes(&owned, ALL_SITES),
+            Some(Content::Removal(_)) => includes(&viewed, only_site(record)),
             Some(Content::Correction(_) | Content::Import(_)) => exists && concerns_site(&record.sites),
             Some(Content::Person(_)) if site.is_some() && includes(&owned, ALL_SITES) => true,
             _ => owns_site && concerns_site(&record.sites),
@@ -172,7 +172,10 @@ async fn list(
                 .filter(|&site| site == ALL_SITES || includes(&viewed, site))
                 .cloned()
                 .collect();
-            json["canChange"] = record.sites.iter().all(|site| includes(&owned, site)).into();
+            json["canChange"] = match record.content {
+                Some(Content::Removal(_)) => includes(&owned, ALL_SITES).into(),
+                _ => record.sites.iter().all(|site| includes(&owned, site)).into(),
+            };
             json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
             if let Some(Content::Person(_)) = record.content {
                 let of_owned = followed.settings.in_effect().map(|(other, _)| other);

@@ -53,11 +53,19 @@ pub(crate) fn all(authenticator: Arc<Authenticator>) -> Routes {
 pub(crate) fn invitations(authenticator: Arc<Authenticator>, api: CoordinatorApi) -> Routes {
     const INVITATION: Shape = Object(
         "Invitation",
-        &[Field::required("secret", Text), Field::optional("name", Text), Field::optional("email", Text)],
+        &[
+            Field::required("secret", Text),
+            Field::optional("name", Text),
+            Field::optional("email", Text),
+            Field::optional("preview", Boolean).about("Only returns the person of the link."),
+        ],
     );
+    const INVITED: Shape =
+        Object("InvitedPerson", &[Field::required("name", Text), Field::required("role", Text)]);
     let route = Route::post("/session-by-link", Requirement::Open, "Sign in with an invitation, once")
         .manual("owners.md#over-http")
         .body(&[Content::Json(INVITATION)])
+        .reply(200, &[Content::Json(INVITED)])
         .reply(204, &[])
         .errors(&[401, 403])
         .asks_nodes();

@@ -10,6 +10,7 @@ use axum::extract::State;
 use axum::http::header::ORIGIN;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -100,13 +101,15 @@ struct Invitation {
     name: String,
     #[serde(default)]
     email: String,
+    #[serde(default)]
+    preview: bool,
 }
 
 pub(super) async fn join(
     State((authenticator, api)): State<(Arc<Authenticator>, CoordinatorApi)>,
     request: Parts,
     body: RequestBody,
-) -> Result<(StatusCode, HeaderMap), ApiError> {
+) -> Result<Response, ApiError> {
     check_origin(&request)?;
     if authenticator.tokens.is_open() {
         return Err(ApiError::new(
@@ -116,12 +119,16 @@ pub(super) async fn join(
         ));
     }
     let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
-    let Invitation { secret, name, email } = serde_json::from_slice(&body).map_err(|_| {
+    let Invitation { secret, name, email, preview } = serde_json::from_slice(&body).map_err(|_| {
         ApiError::invalid_field("secret", r#"send {"secret": "..."} with the end of the link"#)
     })?;
+    if preview {
+        let person = api.invited_person(secret.trim()).await?;
+        return Ok((uncached(), Json(json!({ "name": person.name, "role": person.role }))).into_response());
+    }
     let token = api.join(secret.trim(), &name, &email).await?;
     tracing::info!("signed in with an invitation");
-    begin(&authenticator, &request, token)
+    Ok(begin(&authenticator, &request, token)?.into_response())
 }
 
 fn begin(

@@ -18,7 +18,7 @@ use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::{hash_secret, new_secret};
 use tidemark_server::http_error::ApiError;
-use tidemark_server::routes::Shape::{Choice, Object, Text};
+use tidemark_server::routes::Shape::{Boolean, Choice, Object, Text};
 use tidemark_server::routes::{Field, Shape};
 use url::Url;
 
@@ -60,16 +60,34 @@ impl RecordRequest for NewSite {
         }
         let timezone: Timezone =
             self.timezone.trim().parse().map_err(|error| ApiError::invalid_field("timezone", error))?;
-        if self.origins.len() > MAX_ORIGINS {
+        let mut origins = Vec::new();
+        for text in self.origins.iter().take(MAX_ORIGINS) {
+            origins.extend(parse_origins(text.trim())?);
+        }
+        let mut seen = BTreeSet::new();
+        origins.retain(|origin| seen.insert(origin.clone()));
+        if origins.len().max(self.origins.len()) > MAX_ORIGINS {
             return Err(ApiError::invalid_field(
                 "origins",
                 format!("are too many: give at most {MAX_ORIGINS}"),
             ));
         }
-        let origins = self.origins.iter().map(|text| parse_origin(text.trim())).collect::<Result<_, _>>()?;
         let content = Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins });
         Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(site, content) })
     }
+}
+
+/// Returns the origins that an entry stands for. Test pages mostly lack HTTPS, so a host like `localhost:3000` stands for both schemes.
+fn parse_origins(text: &str) -> Result<Vec<String>, ApiError> {
+    let mut origins = vec![parse_origin(text)?];
+    if !text.contains("://")
+        && let Ok(url) = Url::parse(&origins[0])
+        && (url.port().is_some()
+            || url.domain().is_none_or(|host| host.rsplit('.').next() == Some("localhost")))
+    {
+        origins.push(parse_origin(&format!("http://{text}"))?);
+    }
+    Ok(origins)
 }
 
 fn parse_origin(text: &str) -> Result<String, ApiError> {
@@ -132,6 +150,7 @@ pub(super) struct NewPerson {
     name: String,
     role: Role,
     sites: Vec<String>,
+    link: Option<bool>,
 }
 
 impl RecordRequest for NewPerson {
@@ -143,6 +162,8 @@ impl RecordRequest for NewPerson {
             Field::required("name", Text).example("Ann"),
             Field::required("role", Choice(&["viewer", "editor", "owner"])),
             Field::required("sites", Shape::TEXTS).about("Sites, or `*` for all.").example("example.com"),
+            Field::optional("link", Boolean)
+                .about("`false` changes a person who has joined, and makes no link."),
         ],
     );
 
@@ -163,20 +184,18 @@ impl RecordRequest for NewPerson {
         {
             return Err(ApiError::invalid_field("id", "is not that of a person: leave it out for a new one"));
         }
-        let secret = new_secret(random_bytes()?);
-        let person = v1::Person {
-            name: short_line("name", "name", &self.name)?,
-            role: self.role.to_string(),
-            invitation_hash: hash_secret(&secret),
-            invitation_expires_ms: app.queries.now().plus(INVITATION_LIFETIME).as_unix_ms(),
-            ..v1::Person::default()
-        };
-        Ok(Draft {
-            id: self.id,
-            sites: Vec::from_iter(sites),
-            content: Some(Content::Person(person)),
-            reply: json!({ "secret": secret }),
-        })
+        let name = short_line("name", "name", &self.name)?;
+        let mut person = v1::Person { name, role: self.role.to_string(), ..v1::Person::default() };
+        let mut reply = json!({});
+        if self.link.unwrap_or(true) {
+            let secret = new_secret(random_bytes()?);
+            person.invitation_hash = hash_secret(&secret);
+            person.invitation_expires_ms = app.queries.now().plus(INVITATION_LIFETIME).as_unix_ms();
+            reply["secret"] = secret.into();
+        } else if self.id.is_none() {
+            return Err(ApiError::invalid_field("link", "is needed for a new person: leave the field out"));
+        }
+        Ok(Draft { id: self.id, sites: Vec::from_iter(sites), content: Some(Content::Person(person)), reply })
     }
 }
 
@@ -227,7 +246,9 @@ impl RecordRequest for NewMail {
                 "is not one of mails: give daily, weekly or monthly",
             ));
         }
-        let to = BTreeSet::from_iter(self.to.iter().map(|address| address.trim().to_owned()));
+        let mut to = Vec::from_iter(self.to.iter().map(|address| address.trim().to_owned()));
+        to.sort_by_key(|address| address.to_ascii_lowercase());
+        to.dedup_by(|a, b| a.eq_ignore_ascii_case(b));
         if !(1..=MAX_RECEIVERS).contains(&to.len()) {
             return Err(ApiError::invalid_field(
                 "to",
@@ -240,7 +261,7 @@ impl RecordRequest for NewMail {
                 format!("has {}: give addresses like ann@example.com", quoted(invalid)),
             ));
         }
-        Ok(Draft::new(site, Content::Mail(v1::Mail { interval: self.interval, to: Vec::from_iter(to) })))
+        Ok(Draft::new(site, Content::Mail(v1::Mail { interval: self.interval, to })))
     }
 }
 

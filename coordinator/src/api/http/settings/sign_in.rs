@@ -111,30 +111,33 @@ pub(crate) async fn links_for_address(app: &AppState, email: &str) -> Result<Vec
     Ok(made)
 }
 
+fn ended() -> ApiError {
+    ApiError::new(
+        StatusCode::UNAUTHORIZED,
+        "ended_invitation",
+        "the link has expired or was used: ask for another one",
+    )
+}
+
+/// Returns the person whom a link signs in. Anyone can call this, so a made-up secret causes no request to the store.
+pub(crate) async fn invited_person(app: &AppState, secret: &str) -> Result<v1::Person, ApiError> {
+    let hash = hash_secret(secret);
+    let find = |version: &v1::OwnerSettings| {
+        let mut people = owner::people(version).map(|(_, person)| person);
+        people.find(|person| links::opens(person, &hash, app.queries.now())).cloned()
+    };
+    app.peers.settings.wait_for(|version| find(version).is_some()).await;
+    let known =
+        app.peers.settings.known().ok_or_else(|| ApiError::of(Code::Unavailable, settings::UNKNOWN, None))?;
+    find(&known.settings.version).ok_or_else(ended)
+}
+
 /// Uses up a link, and returns the new token of its person.
 pub(crate) async fn join(app: &AppState, secret: &str, name: &str, email: &str) -> Result<String, ApiError> {
-    let ended = || {
-        ApiError::new(
-            StatusCode::UNAUTHORIZED,
-            "ended_invitation",
-            "the link has expired or was used: ask for another one",
-        )
-    };
     let name = if name.trim().is_empty() { "Owner".to_owned() } else { short_line("name", "name", name)? };
     let email = own_address(email)?;
+    invited_person(app, secret).await?;
     let hash = hash_secret(secret);
-    // Anyone can call this, so a made-up secret must cause no request to the store.
-    let is_listed = |version: &v1::OwnerSettings| {
-        owner::people(version).any(|(_, person)| links::opens(person, &hash, app.queries.now()))
-    };
-    if !app.peers.settings.wait_for(is_listed).await {
-        let is_known = app.peers.settings.known().is_some();
-        return Err(if is_known {
-            ended()
-        } else {
-            ApiError::of(Code::Unavailable, settings::UNKNOWN, None)
-        });
-    }
     let (token, key) = new_token()?;
     settings::change(&app.peers, app.queries.unique_name(), |version| {
         let person = links::join(version, &hash, &key, &name, app.queries.now()).ok_or_else(ended)?;
