@@ -208,7 +208,9 @@ impl From<SubscriptionError> for Status {
             SubscriptionError::Full { .. }
             | SubscriptionError::OverShare { .. }
             | SubscriptionError::Connections(_) => Self::resource_exhausted(error.to_string()),
-            SubscriptionError::Stopping => Self::unavailable(error.to_string()),
+            SubscriptionError::SitesChanged | SubscriptionError::Stopping => {
+                Self::unavailable(error.to_string())
+            }
         }
     }
 }

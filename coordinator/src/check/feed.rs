@@ -77,6 +77,7 @@ pub(crate) async fn reports(
     let other_sites = sites.iter().map(String::as_str).filter(|name| *name != site);
     let subject = Subject {
         similar_sites: similar(&site, other_sites).into_iter().map(str::to_owned).collect(),
+        is_added: is_added(&sources.queries, &site),
         goal_kinds,
         path: path.as_deref().map(|path| without_query(path).to_owned()),
         schema: Arc::clone(&sources.schema),
@@ -109,10 +110,15 @@ pub(crate) async fn reports(
             Update::Events(reply) => sample.add_events(&reply?),
             Update::Refusals(replies) => sample.set_refusals(&replies),
         }
+        sample.subject.is_added = is_added(&sources.queries, &sample.subject.site);
         memory.grow_to(sample_bytes(&sample))?;
         Ok::<Report, ApiError>(sample.judge(sources.queries.now()))
     });
     Ok((first, later.boxed()))
+}
+
+fn is_added(queries: &QueryService, site: &str) -> bool {
+    queries.followed().settings.sites().any(|(added, _)| added == site)
 }
 
 async fn list_goal_kinds(peers: &Peers, site: &str) -> Vec<String> {

@@ -47,6 +47,8 @@ struct Subject {
     schema: Arc<Schema>,
     field_access: FieldAccess,
     calendar: Calendar,
+    /// The settings of owners have the site now, so edges have it too.
+    is_added: bool,
     /// Other sites with events, whose names are similar.
     similar_sites: Vec<String>,
     /// Kinds that the goals of the site count, as of the start of the check.

@@ -135,7 +135,7 @@ impl Refusal {
             return None;
         }
         let why = match &cause {
-            Cause::UnknownSite => format!("the edge does not have the site {site}"),
+            Cause::UnknownSite => format!("the edge did not have the site {site}"),
             Cause::OtherSite(name) => format!("the edge does not have the site {}", quoted(name)),
             Cause::Origin(_) => "the edge does not accept this origin".to_owned(),
             Cause::Rejected(reason) => format!("{reason}: {}", sent.message),
@@ -189,10 +189,8 @@ pub(super) fn findings(
         by_cause.entry(&refusal.cause).or_default().push(refusal);
     }
     let has_readers = events.iter().any(CountedEvent::is_of_person);
-    let mut findings: Vec<Finding> = by_cause
-        .values()
-        .filter_map(|group| finding(group, has_readers, total_events, &subject.site))
-        .collect();
+    let mut findings: Vec<Finding> =
+        by_cause.values().filter_map(|group| finding(group, has_readers, total_events, subject)).collect();
     findings.sort_by_key(|finding| finding.severity);
     findings.truncate(MAX_FINDINGS);
     findings
@@ -211,12 +209,18 @@ pub fn advise_adding_origin(site: &str, origin: &str) -> String {
     )
 }
 
-fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, site: &str) -> Option<Finding> {
+fn finding(group: &[&Refusal], has_readers: bool, total_events: usize, subject: &Subject) -> Option<Finding> {
+    let site = &subject.site;
     let latest = group.iter().max_by_key(|refusal| refusal.time)?;
     let posts = counted(group.len(), "post");
     // Copies of a site's pages on other hosts keep its tracker, and are rightly refused.
     let is_loss = group.iter().any(|refusal| refusal.is_own_page || (refusal.is_related && !has_readers));
     let finding = match &latest.cause {
+        Cause::UnknownSite if subject.is_added => Finding::notice(
+            "unknown-site",
+            format!("An edge turned away {posts} while it did not have the site {site}."),
+            "The site is in Settings now. If this goes on, give that edge a token for the site.",
+        ),
         Cause::UnknownSite => Finding::problem(
             "unknown-site",
             format!("An edge does not have the site {site}, and turned away {posts}."),

@@ -80,6 +80,7 @@ fn subject() -> Subject {
         schema: Arc::default(),
         field_access: FieldAccess::default(),
         calendar: Calendar::default(),
+        is_added: false,
         similar_sites: Vec::new(),
         goal_kinds: Vec::new(),
         is_browser_untracked: false,
@@ -263,6 +264,13 @@ fn posts_that_an_edge_turned_away_are_found_by_their_content() {
         assert_eq!(names(&judge(Vec::new(), copies.clone())).concat(), without_readers, "{site} {url}");
         assert_eq!(names(&judge(readers(3), copies)).concat(), with_readers, "{site} {url}");
     }
+}
+
+#[test]
+fn posts_from_before_a_site_was_added_or_restored_are_no_problem() {
+    let copies = vec![post("example.com", "https://example.com/a", UNKNOWN_SITE)];
+    let report = sample(Subject { is_added: true, ..subject() }, readers(3), copies).judge(NOW);
+    assert_eq!((report.verdict, names(&report).concat()), (Verdict::Ok, "unknown-site".to_owned()));
 }
 
 #[test]

@@ -28,6 +28,9 @@ pub(crate) enum SubscriptionError {
     /// Follow the error's message, then subscribe again.
     #[error(transparent)]
     Ended(#[from] AnswerError),
+    /// Subscribe again.
+    #[error("a site was removed or restored: reconnect")]
+    SitesChanged,
     /// Reconnect, to another coordinator or later.
     #[error("the coordinator is stopping: reconnect, and resume")]
     Stopping,

@@ -129,6 +129,9 @@ impl EventFeed {
                 self.wait().await?;
                 self.arrivals().await
             };
+            if self.queries.is_outdated(&self.checked) {
+                return Err(SubscriptionError::SitesChanged);
+            }
             // A stream is not polled while its client does not read.
             let pause = std::mem::replace(&mut self.polled, Instant::now()).elapsed();
             if !self.is_first && pause > CATCH_UP {

@@ -9,6 +9,7 @@ use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::routing::ReadRouting;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::events::event_id::EventId;
@@ -33,6 +34,8 @@ pub(crate) struct CheckedSearch {
     pub(crate) wire: v1::EventsRequest,
     pub(crate) timezone: String,
     pub(crate) reader: Reader,
+    /// Sites that `wire` leaves out.
+    removed: BTreeSet<String>,
     /// Nodes may leave out earlier commits.
     pub(crate) committed_since_ms: i64,
 }
@@ -68,7 +71,7 @@ impl QueryService {
         if !removed.is_empty() {
             wire.filters.push(v1::Filter {
                 dimension: "site".to_owned(),
-                not_in: Vec::from_iter(removed),
+                not_in: Vec::from_iter(removed.iter().cloned()),
                 ..v1::Filter::default()
             });
         }
@@ -78,8 +81,14 @@ impl QueryService {
             search,
             wire,
             timezone: calendar.timezone.to_string(),
+            removed,
             committed_since_ms: 0,
         })
+    }
+
+    /// Returns true if a site of a search was removed or restored since its check.
+    pub(crate) fn is_outdated(&self, checked: &CheckedSearch) -> bool {
+        self.followed().settings.removed_among(&checked.search.site) != checked.removed
     }
 
     /// Finds the newest events of a search. `caller_timeout` shortens the time limit.

@@ -638,3 +638,25 @@ async fn a_viewer_learns_of_the_removal_of_its_own_site_only() {
         json!(["removal", [SHOP], false])
     );
 }
+
+#[tokio::test]
+async fn a_check_finds_a_restored_site_also_if_it_was_open_before() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    let post = async |url: &str| {
+        let events = json!({"site": SHOP, "events": [{"url": url}]});
+        owner.send(Method::POST, "/r/v1/collect", events).await.status().is_success()
+    };
+    let check = async || owner.get(&format!("/v1/check?site={SHOP}")).await;
+    let removal = owner.post("/v1/settings/removals", json!({"site": SHOP, "confirmation": SHOP})).await;
+    until("the edge lacks the site", async || !post("/lost").await).await;
+    until("the check says so", async || check().await["verdict"] == "problems").await;
+    let open = owner.send(Method::GET, &format!("/v1/check/follow?site={SHOP}"), "").await;
+
+    assert_eq!(owner.delete(&removal).await, 204);
+    until("the edge has the site", async || post("/found").await).await;
+    let stream = tokio::time::timeout(WAIT_TIMEOUT, open.text()).await.unwrap().unwrap();
+    assert!(stream.contains("removed or restored"), "{stream}");
+    let report = check().await;
+    assert_ne!(report["verdict"], "problems", "{report}");
+}

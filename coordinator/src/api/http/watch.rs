@@ -143,7 +143,9 @@ impl From<SubscriptionError> for ApiError {
             | SubscriptionError::Connections(_) => {
                 Self::of(Code::ResourceExhausted, error, Some(Duration::from_secs(5)))
             }
-            SubscriptionError::Stopping => Self::of(Code::Unavailable, error, Some(Duration::from_secs(1))),
+            SubscriptionError::SitesChanged | SubscriptionError::Stopping => {
+                Self::of(Code::Unavailable, error, Some(Duration::from_secs(1)))
+            }
         }
     }
 }
