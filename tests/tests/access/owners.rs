@@ -660,3 +660,19 @@ async fn a_check_finds_a_restored_site_also_if_it_was_open_before() {
     let report = check().await;
     assert_ne!(report["verdict"], "problems", "{report}");
 }
+
+#[tokio::test]
+async fn a_second_move_of_a_page_does_not_take_the_target_of_the_first_along() {
+    let shop = Shop::open().await;
+    let owner = &shop.server.owner;
+    shop.post("purchase", "1", "/contact", 100).await;
+    shop.post("purchase", "2", "/checkout", 100).await;
+    let moved = |to: &str| json!({"site": SHOP, "reason": "Renamed", "page": {"from": "/contact", "to": to}});
+    let mistake = owner.post(CORRECTIONS, moved("/checkout")).await;
+    assert_eq!(owner.send(Method::POST, CORRECTIONS, moved("/contact-us")).await.status(), 400);
+    assert_eq!(owner.delete(&mistake).await, 204);
+    owner.post(CORRECTIONS, moved("/contact-us")).await;
+    let pages =
+        owner.get(&format!("/v1/query?site={SHOP}&from=-1d&groupBy=url&measures=count(purchase)")).await;
+    assert_eq!(pages["rows"], json!([["/checkout", 1], ["/contact-us", 1]]));
+}

@@ -169,7 +169,7 @@ pub(super) fn origins_of_host(host: &str) -> [String; 4] {
 /// Returns the move of a page. If both addresses end with `*`, all pages that begin alike move, and the page of the folder with them.
 ///
 /// # Errors
-/// If an address is invalid, or the page counts under the new one already.
+/// If an address is invalid, or the page has moved already.
 pub fn move_page(
     site: &str,
     from: &str,
@@ -195,6 +195,9 @@ pub fn move_page(
             stored_url(site, "to", &format!("{to}/"))?,
         ));
     }
+    if let Some(target) = pairs.iter().find_map(|(from, _)| moves?.page_target(from)) {
+        return Err(has_moved(&target));
+    }
     let moved = |(from, to)| v1::MovedAddress { site: site.to_owned(), from, to, is_host: false };
     Ok(pairs.into_iter().map(moved).collect())
 }
@@ -217,6 +220,11 @@ pub fn move_host(
         }
     }
     check_apart(&homes[homes.len() / 2], &homes[0], moves)?;
+    if let Some(target) =
+        moves.and_then(|moves| moves.host_target(homes[homes.len() / 2].trim_end_matches('/')))
+    {
+        return Err(has_moved(if target.is_empty() { site } else { target }));
+    }
     let hosts = BTreeSet::from_iter(homes.iter().map(|home| home.trim_end_matches('/')));
     let to = if hosts.contains("") { "" } else { homes[0].trim_end_matches('/') };
     let moved = |from: &str| v1::MovedAddress {
@@ -226,6 +234,16 @@ pub fn move_host(
         is_host: true,
     };
     Ok(hosts.into_iter().filter(|&host| host != to).map(moved).collect())
+}
+
+/// Refuses the second move of an address. It would take the target of the first one along, with all views of its own.
+fn has_moved(target: &str) -> QueryError {
+    QueryError::new(
+        "from",
+        format!(
+            "has moved to {target} already: undo that move first, or move {target} if that has moved too"
+        ),
+    )
 }
 
 fn check_apart(from: &str, to: &str, moves: Option<&Moves>) -> Result<(), QueryError> {
@@ -286,6 +304,23 @@ pub fn sentence(applied: &v1::AppliedCorrection) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_address_moves_once_and_its_target_can_move_on() {
+        for [first, wrong, right] in [
+            ["/contact", "/checkout", "/contact-us"],
+            ["/blog/*", "/shop/*", "/news/*"],
+            ["blog.example", "shop.example", "news.example"],
+        ] {
+            let add = if first.starts_with('/') { move_page } else { move_host };
+            let mistake = add("a.example", first, wrong, None).unwrap();
+            let moves = Moves::new(&Vec::from_iter(&mistake));
+            let refusal = add("a.example", first, right, Some(&moves)).unwrap_err();
+            assert!(refusal.field == "from" && refusal.message.contains(wrong), "{refusal}");
+            assert!(add("a.example", wrong, right, Some(&moves)).is_ok(), "{wrong}");
+            assert!(add("a.example", right, wrong, Some(&moves)).is_ok(), "{right}");
+        }
+    }
 
     #[test]
     fn a_filter_stands_for_each_address_once_and_for_no_more_than_the_limit() {

@@ -29,6 +29,11 @@ impl Folders {
         }
     }
 
+    /// Returns the beginning that has taken the place of exactly this one.
+    pub(super) fn renamed(&self, beginning: &str) -> Option<&str> {
+        self.renames.current(beginning).filter(|&current| current != beginning)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.beginnings.is_empty()
     }
@@ -50,7 +55,7 @@ impl Folders {
 
     fn step(&self, url: &str) -> Option<String> {
         let (beginning, rest) = self.matching(url).next()?;
-        let current = self.renames.current(beginning).filter(|&current| current != beginning)?;
+        let current = self.renamed(beginning)?;
         Some(format!("{current}{rest}"))
     }
 

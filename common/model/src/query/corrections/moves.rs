@@ -71,6 +71,20 @@ impl Moves {
         self.pages.current(&url).map_or(url, Cow::Borrowed)
     }
 
+    /// Returns the target of an earlier move of this page, or of this folder with its `*`.
+    pub(crate) fn page_target(&self, url: &str) -> Option<String> {
+        if let Some(beginning) = url.strip_suffix(STAR) {
+            return Some(format!("{}{STAR}", self.folders.renamed(&self.on_current_host(beginning))?));
+        }
+        let url = self.in_current_folder(url);
+        self.pages.current(&url).filter(|&current| current != url).map(str::to_owned)
+    }
+
+    /// Returns the target of an earlier move of this origin. It is empty for the site's own host.
+    pub(crate) fn host_target(&self, origin: &str) -> Option<&str> {
+        self.hosts.current(origin).filter(|&current| current != origin)
+    }
+
     /// Returns true if the page of this address may have others.
     pub fn joins(&self, url: &str) -> bool {
         self.pages.current(url).is_some()
