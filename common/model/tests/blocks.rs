@@ -74,7 +74,7 @@ fn events_of(block: Vec<u8>) -> Vec<v1::Event> {
 #[test]
 fn the_golden_block_is_made_byte_for_byte_and_reads_back() {
     let split = Cluster::new(1, 1).split(&golden_batch());
-    assert_eq!((split.blocks.len(), split.rejected.len(), split.ignored.len()), (1, 1, 1));
+    assert_eq!((split.blocks.len(), split.rejected.len(), split.ignored.len()), (1, 1, 0));
     let made = split.blocks[0].encode_to_vec();
     if std::env::var_os("TIDEMARK_WRITE_GOLDEN").is_some() {
         std::fs::write(golden_path(PRESENT), &made).unwrap();

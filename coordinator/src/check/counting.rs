@@ -251,10 +251,7 @@ fn ignored_field(field: &str, name: &str, valid_names: &[String], remedy: &str, 
         Some(meant) => format!("If you mean {meant}, correct the name. {remedy}"),
         None => remedy.to_owned(),
     };
-    let problem = format!(
-        "The {field} {} is ignored, because the cluster does not know it: {}.",
-        quoted(name),
-        counted(urls.len(), "event")
-    );
+    let problem =
+        format!("The {field} {} is not in the schema: {}.", quoted(name), counted(urls.len(), "event"));
     Finding::new(Severity::problem_if(meant.is_some()), &format!("unknown-{field}"), problem, remedy).on(urls)
 }

@@ -39,7 +39,7 @@ async fn good_events_count_and_bad_ones_are_named_by_index_and_reason() {
             {"index": 5, "reason": "unreadable", "message": r#"values.bytes is "many": give a number"#},
         ],
         "ignored": [
-            {"name": "colour", "why": "unknown_dimension", "events": 1}, {"name": "URL", "why": "unknown_field", "events": 1},
+            {"name": "URL", "why": "unknown_field", "events": 1},
         ],
     });
     assert_eq!(reply.json(), expected);

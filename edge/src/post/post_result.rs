@@ -122,12 +122,10 @@ pub(crate) struct PostResult {
 }
 
 impl PostResult {
-    /// Adds the names of dimensions and values that the schema lacks.
+    /// Adds the names of values that the schema lacks. Such dimensions count as `more.NAME`.
     fn add_ignored(&mut self, event: &PostedEvent<'_>, schema: &Schema) {
-        let dimensions =
-            event.dimensions.keys().map(|name| name.trim()).filter(|name| schema.misses_dimension(name));
         let values = event.values.keys().map(|name| name.trim()).filter(|name| schema.misses_value(name));
-        self.name_ignored(dimensions.chain(values));
+        self.name_ignored(values);
     }
 
     fn name_ignored<'a>(&mut self, names: impl Iterator<Item = &'a str>) {
@@ -166,9 +164,9 @@ mod tests {
     use crate::api::http::pixel_reply;
 
     #[test]
-    fn a_reply_names_what_the_schema_lacks() {
-        let names = ["desk", " Über ", "section", "device"].map(|name| (name.into(), "x".into()));
-        let values = [("price".to_owned(), 1), ("load_ms".to_owned(), 5)].into();
+    fn a_reply_names_the_values_that_the_schema_lacks() {
+        let names = ["desk", "section", "device"].map(|name| (name.into(), "x".into()));
+        let values = [("price".to_owned(), 1), (" Über ".to_owned(), 1), ("load_ms".to_owned(), 5)].into();
         let event = PostedEvent { dimensions: names.into(), values, ..PostedEvent::default() };
         let mut result = PostResult::default();
         let header = |result: &PostResult| {
@@ -177,6 +175,6 @@ mod tests {
         };
         assert_eq!(header(&result), None);
         result.add_ignored(&event, &Schema::default());
-        assert_eq!(header(&result).as_deref(), Some("\\u{dc}ber, desk, price"));
+        assert_eq!(header(&result).as_deref(), Some("\\u{dc}ber, price"));
     }
 }

@@ -120,10 +120,12 @@ async fn each_bad_event_has_its_reason_and_leaves_its_neighbours_counted() {
 }
 
 #[tokio::test]
-async fn a_dimension_that_the_schema_lacks_is_reported_once_for_rows_and_for_blocks() {
+async fn a_value_that_the_schema_lacks_is_reported_once_for_rows_and_for_blocks_and_no_dimension_is() {
     let cluster = TestCluster::of(&["a", "b"], |_| {}).await;
     let desk = DimensionsEntry { key: "desk".into(), value: "Ann".into() };
-    let sent = |seq| batch(seq, vec![v1::Event { dimensions: vec![desk.clone()], ..event("/") }]);
+    let values = vec![v1::event::ValuesEntry { key: "weight".into(), value: 3 }];
+    let own = v1::Event { dimensions: vec![desk], values, ..event("/") };
+    let sent = |seq| batch(seq, vec![own.clone()]);
     let rules = SplitRules {
         schema: None,
         keep_params: &KeepParams::default(),
@@ -133,11 +135,10 @@ async fn a_dimension_that_the_schema_lacks_is_reported_once_for_rows_and_for_blo
     let blocks = split(&sent(2), &rules, EventTime::from_unix_ms(NOW_MS)).unwrap().blocks;
     let of_rows = cluster.rows(0, vec![sent(1)]).await.remove(0).ignored;
     let of_blocks = cluster.blocks(0, blocks).await.remove(0).ignored;
-    let why = v1::IgnoredWhy::UnknownDimension.into();
-    assert_eq!(of_rows, [v1::Ignored { name: "desk".to_owned(), why, events: 1 }]);
+    let why = v1::IgnoredWhy::UnknownValue.into();
+    assert_eq!(of_rows, [v1::Ignored { name: "weight".to_owned(), why, events: 1 }]);
     assert_eq!(of_blocks, of_rows);
-    let ignored =
-        |node| format!("tidemark_fields_ignored_total{{node=\"{node}\",reason=\"unknown_dimension\"}}");
+    let ignored = |node| format!("tidemark_fields_ignored_total{{node=\"{node}\",reason=\"unknown_value\"}}");
     assert_eq!(["a", "b"].map(|node| cluster.metric(&ignored(node))), [Some(2), Some(0)]);
 }
 
@@ -177,10 +178,9 @@ async fn ignored_fields_are_reported_and_their_event_counts() {
     assert_eq!((ack.accepted, ack.rejected.len()), (1, 0));
     let ignored: Vec<_> =
         ack.ignored.iter().map(|ignored| (ignored.name.as_str(), ignored.why().name())).collect();
-    let expected =
-        [("planet", "unknown_dimension"), ("device", "dimension_too_long"), ("weight", "unknown_value")];
+    let expected = [("device", "dimension_too_long"), ("weight", "unknown_value")];
     assert_eq!(ignored, expected.map(|(name, why)| (name, why.to_owned())));
-    for why in ["unknown_dimension", "dimension_too_long", "unknown_value"] {
+    for why in ["dimension_too_long", "unknown_value"] {
         let line = format!("tidemark_fields_ignored_total{{node=\"a\",reason=\"{why}\"}}");
         assert_eq!(cluster.metric(&line), Some(1), "{line}");
     }

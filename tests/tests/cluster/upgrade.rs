@@ -171,7 +171,7 @@ async fn post(coordinator: &Member, site: &str, events: u64, time: EventTime) {
     assert_eq!((status, &told["accepted"]), (200, &json!(events)), "{told}");
     // A coordinator with the old schema reports the names that it ignores.
     let ignored = told["ignored"].to_string();
-    assert!(ignored.contains("colour") && ignored.contains("read_ms"), "{ignored}");
+    assert!(ignored.contains("read_ms"), "{ignored}");
 }
 
 /// Waits until an answer is complete and comes from history alone.

@@ -128,3 +128,14 @@ async fn a_reply_names_values_that_are_not_finite() {
     assert_eq!(reply.headers()["x-tidemark-ignored"], "bytes, load_ms");
     assert_eq!(json!(rig.rows(1, &["engaged_ms"], &[]).await), json!([[7]]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_own_dimension_counts_and_no_reply_calls_it_ignored() {
+    let rig = TestEdge::start().await;
+    let event = json!({"site": "shop.example", "url": "/", "dimensions": {"plan": "yearly"}});
+    let reply = rig.beacon(&json!({"site": "shop.example", "events": [event]})).send().await.unwrap();
+    assert_eq!(reply.headers().get("x-tidemark-ignored"), None);
+    let (_, reply) = rig.cluster.as_ref().unwrap().http.post("/v1/events", event.to_string()).await;
+    assert_eq!(reply["ignored"], json!([]));
+    assert_eq!(json!(rig.rows(2, &["views"], &["more.plan"]).await), json!([["yearly", 2]]));
+}

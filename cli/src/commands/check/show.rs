@@ -60,8 +60,8 @@ fn event_lines(event: &EventRow) -> String {
         let dimensions = event.dimensions.iter().filter(|(name, _)| !OF_SOURCE.contains(&name.as_str()));
         fields.extend(dimensions.map(|(name, value)| format!("{name}={}", isolated(&list::readable(value)))));
     }
-    let ignored = event.ignored_dimensions.iter().chain(&event.ignored_values);
-    fields.extend(ignored.map(|name| format!("IGNORED {}", isolated(name))));
+    fields.extend(event.ignored_dimensions.iter().map(|name| format!("more.{}", isolated(name))));
+    fields.extend(event.ignored_values.iter().map(|name| format!("IGNORED {}", isolated(name))));
     parts.retain(|part| !part.is_empty());
     let first = line(&format!("{}  {label:<10}  {}", clock(&event.time), parts.join(" · ")));
     if fields.is_empty() { first } else { first + &line(&format!("{:22}{}", "", fields.join(" · "))) }

@@ -53,7 +53,7 @@ function technicalFacts({ region, insteadOf, freshnessMs, late, ignored }: Facts
   if (Number(late) > 0) lines.push(`${counted(Number(late), "events")} counted after a late arrival.`);
   if (ignored.length > 0)
     lines.push(
-      `Your pages send ${ignored.join(", ")}. To keep it beyond the raw events, add it to the setting add_dimensions or add_measures.`,
+      `Your pages send ${ignored.join(", ")}, which the schema lacks. Such a dimension counts all the same. To keep a value beyond the raw events, add it to the setting add_measures.`,
     );
   return lines;
 }

@@ -225,18 +225,15 @@ impl Inner {
         self.log_ignored(ignored);
     }
 
-    /// Logs names that events have and the schema lacks. The numbers do not show that they are missing.
+    /// Logs values that events have and the schema lacks. The numbers do not show that they are missing.
     fn log_ignored(&self, ignored: &[v1::Ignored]) {
-        let is_missed = |ignored: &&v1::Ignored| {
-            let why = ignored.why();
-            why == IgnoredWhy::UnknownDimension || why == IgnoredWhy::UnknownValue
-        };
+        let is_missed = |ignored: &&v1::Ignored| ignored.why() == IgnoredWhy::UnknownValue;
         let mut names = ignored.iter().filter(is_missed).map(|ignored| ignored.name.as_str()).peekable();
         if names.peek().is_some()
             && let Some(left_out) = self.ignored_names.due()
         {
             let names: Vec<&str> = names.take(MAX_LOGGED_NAMES).collect();
-            let remedy = "count them with --add-dimensions or --add-measures, or stop sending them";
+            let remedy = "count them with --add-measures, or stop sending them";
             tracing::info!(node = %self.id, ?names, left_out, remedy, "events have names that the schema lacks");
         }
     }

@@ -116,7 +116,8 @@ pub(crate) struct ValueColumn {
 
 /// Dimension or value that the schema lacks.
 pub(crate) struct MissedColumn<'a> {
-    pub(crate) why: IgnoredWhy,
+    /// `None` for a dimension, which counts as `more.NAME`.
+    pub(crate) why: Option<IgnoredWhy>,
     pub(crate) name: &'a str,
     /// Positions of the events that have it.
     pub(crate) events: Vec<u32>,
@@ -257,13 +258,13 @@ impl DecodedBlock {
         };
         let dimensions = self.dimensions.iter().filter(|column| schema.misses_dimension(&column.name));
         let dimensions = dimensions.map(|column| MissedColumn {
-            why: IgnoredWhy::UnknownDimension,
+            why: None,
             name: &column.name,
             events: set(&mut column.ids.iter().map(|&id| id != 0)),
         });
         let values = self.values.iter().filter(|column| schema.misses_value(&column.name));
         let values = values.map(|column| MissedColumn {
-            why: IgnoredWhy::UnknownValue,
+            why: Some(IgnoredWhy::UnknownValue),
             name: &column.name,
             events: set(&mut column.plus_one.iter().map(|&value| value != 0)),
         });

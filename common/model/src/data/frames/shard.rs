@@ -69,7 +69,9 @@ impl ApplyOutcome {
         }
         let mut outcome = Self { buckets: block.buckets(), counted: block.len() as u32, ..Self::default() };
         for missed in block.missed_columns(schema).into_iter().filter(|missed| !missed.events.is_empty()) {
-            outcome.ignored.insert((missed.why, missed.name.to_owned()), missed.events.len() as u32);
+            if let Some(why) = missed.why {
+                outcome.ignored.insert((why, missed.name.to_owned()), missed.events.len() as u32);
+            }
         }
         Some(outcome)
     }
@@ -392,8 +394,8 @@ impl Shard {
             for missed in &missed_columns {
                 let events =
                     miss_name(bucket, block, missed, |event| block.bucket_of(event as usize) == start);
-                if events > 0 {
-                    *applied.ignored.entry((missed.why, missed.name.to_owned())).or_default() += events;
+                if let Some(why) = missed.why.filter(|_| events > 0) {
+                    *applied.ignored.entry((why, missed.name.to_owned())).or_default() += events;
                 }
             }
             for &(_, site, reason, events) in rejections.iter().filter(|rejection| rejection.0 == start) {

@@ -181,7 +181,7 @@ function Pages({ pages }: { pages: PageRow[] }) {
 
 function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: boolean; onToggle: () => void }) {
   const { time, outcome, why, kind, url, visitor, visit, source, measures } = event;
-  const ignored = [...event.ignoredDimensions, ...event.ignoredValues].join(", ");
+  const ignored = event.ignoredValues.join(", ");
   const label = { view: kind, event: kind, request: "no view", refused: "rejected" }[outcome];
   const gist =
     why ||
@@ -193,6 +193,7 @@ function EventEntry({ event, isOpened, onToggle }: { event: EventRow; isOpened: 
     ["Kind", kind],
     ["Counts in", measures.join(", ") || "nothing"],
     ["Visitor", visitor],
+    ["Own dimensions", event.ignoredDimensions.join(", ")],
     ["Ignored", ignored],
     ...sentFields(event),
   ];

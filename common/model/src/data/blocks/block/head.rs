@@ -25,12 +25,6 @@ impl BlockHead {
         let schema = &rules.schema;
         let columns = self.check(block, rules.shards)?;
         let mut outcome = ApplyOutcome::predict(&self.0, schema)?;
-        for column in columns.dimensions.iter().filter(|column| schema.find_dimension(column.name).is_none())
-        {
-            if schema.misses_dimension(&column.text_name()) {
-                ignore(column, IgnoredWhy::UnknownDimension, &mut outcome)?;
-            }
-        }
         for column in &columns.values {
             let is_read = schema.values().iter().any(|name| is_same_text(name.as_bytes(), column.name));
             if !is_read && schema.misses_value(&column.text_name()) {

@@ -29,8 +29,8 @@ pub(super) const URL_DIMENSIONS: [&str; 3] = ["campaign", "channel", "source"];
 /// Rules for splitting a batch.
 #[derive(Clone, Copy, Debug)]
 pub struct SplitRules<'a> {
-    /// Dimensions and values that the schema lacks are reported as ignored. Blocks still have up to 64 of each. Nodes do not count them, but a later
-    /// schema can include them when the archive is recounted.
+    /// Values that the schema lacks are reported as ignored, because only raw events keep them. Blocks have up to 64 dimensions and 64 values,
+    /// whether or not the schema has them.
     pub schema: Option<&'a Schema>,
     /// Query parameters that stay in URLs.
     pub keep_params: &'a KeepParams,
@@ -319,20 +319,13 @@ impl<'a> BatchReader<'a> {
         for (at, &(name, value)) in event.dimensions.iter().enumerate() {
             if value.len() > MAX_DIMENSION_BYTES {
                 as_text(value)?;
-                let why = if is_known(as_text(name)?) {
-                    IgnoredWhy::DimensionTooLong
-                } else {
-                    IgnoredWhy::UnknownDimension
-                };
-                self.ignore(why, name)?;
+                self.ignore(IgnoredWhy::DimensionTooLong, name)?;
                 continue;
             }
             let value = self.texts.intern_utf8(value).map_err(|_| Reason::InvalidUtf8)?;
-            let ColumnName { id, is_known } = self.dimension_names.at(at, name, is_known)?;
+            let ColumnName { id, .. } = self.dimension_names.at(at, name, is_known)?;
             if id.is_none() {
                 self.ignore(IgnoredWhy::DroppedName, name)?;
-            } else if !is_known {
-                self.ignore(IgnoredWhy::UnknownDimension, name)?;
             }
             self.dimensions.extend(id.map(|id| (id, value)));
         }

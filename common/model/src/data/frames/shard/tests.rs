@@ -61,9 +61,7 @@ fn names_that_the_schema_lacks_are_reported_and_remembered_by_site() {
     let rules = SplitRules { schema: None, keep_params: &KeepParams::default(), times, shards };
     let blocks = split(&batch, &rules, EventTime::from_unix_ms(START_MS)).unwrap().blocks;
     let applied = shard.apply(&blocks[0]).unwrap();
-    assert_eq!(applied.ignored.len(), 31);
-    assert_eq!(applied.ignored[&(IgnoredWhy::UnknownDimension, "desk".to_owned())], 1);
-    assert!(shard.apply(&blocks[0]).unwrap().ignored.is_empty(), "a repeated block");
+    assert!(applied.ignored.is_empty(), "own dimensions count");
     let bucket = shard.buckets().next().unwrap();
     let missed =
         |site: &str| bucket.rows_by_spelling(site)[0].missed_names().iter().cloned().collect::<Vec<_>>();
