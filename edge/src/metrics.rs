@@ -2,7 +2,7 @@
 
 use crate::api::refusal::RefusalReason;
 use tidemark_client::{CopyTotals, Totals};
-use tidemark_proto::v1::Reason;
+use tidemark_proto::v1::{self, Reason};
 use tidemark_server::metrics::{Counter, Family, Gauge, Histogram, Registry};
 
 tidemark_server::metrics! {
@@ -62,6 +62,29 @@ impl EdgeMetrics {
         metrics.requests_refused.start_at_zero(RefusalReason::ALL.map(|reason| reason.name));
         metrics.events_rejected.start_at_zero(Reason::ALL.map(Reason::name));
         metrics
+    }
+
+    /// Returns the numbers that the page System shows.
+    pub(crate) fn report(&self) -> v1::EdgeReport {
+        let rejected = Reason::ALL.into_iter().map(|reason| {
+            let unread = if reason == Reason::Unreadable { self.events_unreadable.get() } else { 0 };
+            v1::StagePart {
+                name: reason.name(),
+                count: self.events_rejected.with([&reason.name()]).get() + unread,
+            }
+        });
+        let refused =
+            RefusalReason::ALL.into_iter().filter(|reason| reason.is_error()).map(|reason| v1::StagePart {
+                name: reason.name.to_owned(),
+                count: self.requests_refused.with([reason.name]).get(),
+            });
+        v1::EdgeReport {
+            spooled_events: self.events_spooled.get() as u64,
+            is_spool_full: self.spool_full.get() > 0,
+            rejected_events: rejected.filter(|part| part.count > 0).collect(),
+            refused_requests: refused.filter(|part| part.count > 0).collect(),
+            ..v1::EdgeReport::default()
+        }
     }
 
     pub(crate) fn show_copies(&self, copies: CopyTotals) {

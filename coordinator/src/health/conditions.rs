@@ -5,7 +5,7 @@
 use super::evidence::{FAILED, READ_ONLY};
 use super::format::{duration, percent};
 use super::visit::each;
-use super::{Alert, Condition, Verdict};
+use super::{Alert, Condition, Verdict, edges};
 use std::time::Duration;
 use tidemark_model::cluster::member::Role;
 use tidemark_model::data::digits::thousands;
@@ -200,6 +200,15 @@ pub const CONDITIONS: &[Condition] = &[
             let blocks = node.last_hour.blocks_quarantined;
             node.when(blocks > 0, Critical, format_args!("has failed on {blocks} blocks, whose events are not counted"))
         }),
+    Condition::new("edge-silent", "An edge has not reported for 15 s. Critical if it has failed, and no other one reports")
+        .remedy("Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day.")
+        .stage("received")
+        .alert(Alert::page("TidemarkEdgeSilent", Critical, 2))
+        .of_cluster(|cluster| edges::silent(cluster.flow)),
+    Condition::new("edge-spool-full", "The spool of an edge is full, or a site's share of it")
+        .remedy("The edge's log says why nodes do not take its events. Correct that, or raise --spool-limit.")
+        .stage("received")
+        .of_cluster(|cluster| edges::full(cluster.flow)),
     Condition::new("posts-unavailable", "A coordinator cannot deliver over 1 % of the posts of events")
         .remedy("Check whether nodes are ready, and whether they have reached a limit. Senders that do not retry lose events.")
         .stage("received")
@@ -236,7 +245,7 @@ pub const CONDITIONS: &[Condition] = &[
             })
         }),
     Condition::new("names-ignored", "Events of the last hour have a dimension or value that the schema lacks")
-        .remedy("List them under `add_dimensions` or `add_measures` in the settings of all nodes and coordinators, or stop sending them.")
+        .remedy("Such a dimension counts as more.NAME, and a value for --keep-raw. To put them into the schema, list them under `add_dimensions` or `add_measures` of all nodes and coordinators.")
         .of_visit(|visit| {
             visit.probe(|probe| {
                 let names = probe.facts.ignored.join(", ");

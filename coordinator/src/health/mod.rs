@@ -6,6 +6,7 @@
 //! conditions `tidemark doctor` collects a [`Visit`], which the same table judges.
 
 mod conditions;
+mod edges;
 mod evidence;
 pub(crate) mod flow;
 pub(crate) mod format;

@@ -106,6 +106,9 @@ impl<'a> TakenPost<'a> {
             return Err(app.not_stored(error, &queued.site, queued.changes));
         }
         app.refused.add(&queued.site, queued.refused, queued.now);
+        if self.result.accepted > 0 {
+            app.peers.note_event(queued.now);
+        }
         app.metrics.events_taken.add(self.result.accepted as u64);
         app.metrics.safe_seconds.observe(queued.started.elapsed());
         Ok((self.result, self.attempt))
@@ -127,6 +130,9 @@ impl AppState {
         let site = self.site(&post.site)?;
         let reported = self.proxies.place(client, headers);
         let owner = self.peers.owner(&site);
+        if owner.is_some() {
+            self.peers.note_event(self.clock.now());
+        }
         let received = ReceivedPost {
             pass: (owner.is_some() && post.id.is_none()).then(|| self.peers.next_pass()),
             content: if post.id.is_none() { &content } else { &[] },

@@ -48,6 +48,11 @@ impl RefusalReason {
         Self::REPEATED,
     ];
 
+    /// Returns false if the sender gets the usual reply.
+    pub(crate) fn is_error(self) -> bool {
+        !self.status.is_success()
+    }
+
     pub(crate) fn refuse(self, message: impl ToString) -> ApiError {
         ApiError::new(self.status, self.name, message)
     }

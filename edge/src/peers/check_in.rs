@@ -193,12 +193,8 @@ impl CheckIn {
     async fn call(&self, client: Option<EdgesClient<Link>>) -> Option<v1::CheckInReply> {
         let Peers { parts, roster, unreported_evictions, is_refused, .. } = &*self.peers;
         let evictions = unreported_evictions.load(Relaxed).min(u32::MAX.into());
-        let mut request = v1::CheckInRequest {
-            secret: roster.read().secret.clone(),
-            run: parts.run,
-            evictions: evictions as u32,
-            ..v1::CheckInRequest::default()
-        };
+        let mut request =
+            v1::CheckInRequest { evictions: evictions as u32, ..self.peers.check_in_request(false) };
         if self.version.is_none() {
             request.contact = Some(parts.contact.clone());
             request.sites = parts.memory.salts.shared(self.clock.now());

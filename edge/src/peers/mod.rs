@@ -23,14 +23,15 @@ use crate::known_sites::KnownSites;
 use crate::metrics::EdgeMetrics;
 use crate::readers::ReaderMemory;
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use message::{Call, Fitness, Standing};
 use parking_lot::{Mutex, RwLock};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::data::web::visitor::{Salt, edge_id, key_for_caller};
 use tidemark_proto::v1::{self, edges_client::EdgesClient};
@@ -81,6 +82,7 @@ pub(crate) struct Peers {
     /// Counts the changes that may rank edges differently.
     changes: watch::Sender<u64>,
     passes: AtomicU64,
+    last_event_ms: AtomicI64,
     unreported_evictions: AtomicU64,
     closed: CancellationToken,
 }
@@ -123,6 +125,7 @@ impl Peers {
             is_introduced: watch::Sender::new(false),
             changes: watch::Sender::new(0),
             passes: AtomicU64::new(0),
+            last_event_ms: AtomicI64::new(0),
             unreported_evictions: AtomicU64::new(0),
             closed: CancellationToken::new(),
         })
@@ -130,6 +133,30 @@ impl Peers {
 
     pub(crate) fn id(&self) -> u64 {
         self.roster.read().id
+    }
+
+    /// Records that this edge has accepted events, or has passed them on.
+    pub(crate) fn note_event(&self, now: EventTime) {
+        self.last_event_ms.store(now.as_unix_ms(), Relaxed);
+    }
+
+    /// Returns a sign of life, with the report for the page System.
+    fn check_in_request(&self, has_stopped: bool) -> v1::CheckInRequest {
+        let last_event_ms = self.last_event_ms.load(Relaxed);
+        v1::CheckInRequest {
+            secret: self.roster.read().secret.clone(),
+            run: self.parts.run,
+            report: Some(v1::EdgeReport { last_event_ms, has_stopped, ..self.parts.metrics.report() }),
+            ..v1::CheckInRequest::default()
+        }
+    }
+
+    /// Tells the nodes that this edge stops on purpose.
+    async fn check_out(&self) {
+        let node = self.roster.read().node.clone();
+        if let Some(mut node) = node {
+            _ = node.check_in(self.check_in_request(true)).await;
+        }
     }
 
     /// Returns a number for a post that is passed on, with that of this process.
@@ -333,7 +360,8 @@ impl Peers {
     pub(crate) async fn close(&self) {
         self.set_room(Fitness::Unfit);
         let all = self.all();
-        _ = timeout(LAST_CHANGES, join_all(all.iter().map(|peer| peer.until_changes_are_sent()))).await;
+        let sending = join_all(all.iter().map(|peer| peer.until_changes_are_sent()));
+        _ = timeout(LAST_CHANGES, join(sending, self.check_out())).await;
         self.closed.cancel();
     }
 }

@@ -3,7 +3,7 @@
 mod acceptance;
 mod admin;
 mod cluster;
-mod edges;
+pub(crate) mod edges;
 mod events;
 mod follow;
 mod health;
@@ -13,6 +13,7 @@ mod reads;
 mod schema_mismatch;
 mod settings;
 
+use crate::api::grpc::edges::reports::EdgeReports;
 use crate::api::grpc::ingest::orders::WaitingOrders;
 use crate::api::notes::NoteService;
 use crate::committed::history::NodeHistory;
@@ -79,6 +80,7 @@ pub(crate) struct Inner {
     pub(crate) calendars: SiteCalendars,
     pub(crate) acceptance: Arc<Acceptance>,
     pub(crate) orders: WaitingOrders,
+    pub(crate) edge_reports: parking_lot::Mutex<EdgeReports>,
     pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tls: Option<MemberTls>,

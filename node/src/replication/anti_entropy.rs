@@ -464,7 +464,7 @@ impl AntiEntropy {
             journal_blocks: self.resources.journal.usage().blocks as u64,
             oldest_uncommitted_s: buckets.first().map_or(0, |(bucket, ..)| bucket.as_unix_seconds()),
             flow: Some(self.meter.flow().to_wire(&self.resources.journal, &self.history.committed())),
-            health: None,
+            ..v1::StatusReply::default()
         }
     }
 }

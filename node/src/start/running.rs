@@ -194,6 +194,7 @@ impl RunningParts {
             keep_days: config.retention.or_default().days,
             acceptance: storage.acceptance,
             orders: WaitingOrders::default(),
+            edge_reports: parking_lot::Mutex::default(),
             past_orders: Arc::clone(&self.context.past_orders),
             clock: Arc::clone(clock),
             metrics: meter.clone(),

@@ -152,3 +152,35 @@ async fn an_event_that_is_too_old_for_the_nodes_is_rejected() {
     assert_eq!(again.json::<Value>().await.unwrap(), reply, "a retry gets the first reply");
     assert_eq!((&reply["accepted"], &reply["rejected"][0]["reason"]), (&json!(1), &json!("too_late")));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_flow_has_an_edge_with_its_last_event_its_refusals_and_its_stop() {
+    let flow = async |cluster: &tidemark_tests::clusters::in_process::Cluster| {
+        serde_json::from_str::<serde_json::Value>(&cluster.http.get("/v1/flow").await.1).unwrap()
+    };
+    let rig = TestEdge::start().await;
+    let events = json!([{"url": "/"}, {"url": "/", "values": {"bytes": -1}}, 7]);
+    for site in ["shop.example", "unknown.example"] {
+        rig.beacon(&json!({"site": site, "events": events})).send().await.unwrap();
+    }
+    let part = |name: &str| json!({"name": name, "count": 1});
+    let expected = json!([{
+        "address": rig.edge.address().to_string(), "state": "running", "reportAgeMs": null, "lastEventMs": super::rig::NOW.as_unix_ms(),
+        "spooledEvents": 0, "isSpoolFull": false,
+        "rejectedEvents": [part("negative_value"), part("unreadable")], "refusedRequests": [part("unknown_site")],
+    }]);
+    let cluster = rig.cluster.as_ref().unwrap();
+    tidemark_tests::churn::members::until("the edge has reported", tidemark_tests::WAIT_TIMEOUT, || async {
+        let mut edges = flow(cluster).await["edges"].take();
+        edges.pointer_mut("/0/reportAgeMs").map(serde_json::Value::take);
+        (edges != expected).then(|| edges.to_string())
+    })
+    .await;
+    assert!(flow(cluster).await["stages"][1]["explanation"].as_str().unwrap().contains("At edges, 2 events"));
+
+    let cluster = rig.stop().await.unwrap();
+    crate::access::tenants::until("the edge has stopped", async || {
+        flow(&cluster).await["edges"][0]["state"] == "stopped"
+    })
+    .await;
+}

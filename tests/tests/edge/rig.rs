@@ -90,6 +90,15 @@ impl TestEdge {
         Self { cluster, clock, edge, client, _folder: folder, _stop: stop.drop_guard() }
     }
 
+    /// Stops the edge on purpose, and leaves its cluster running.
+    pub(super) async fn stop(self) -> Option<Cluster> {
+        let Self { cluster, edge, _stop: stop, _folder: folder, .. } = self;
+        drop(stop);
+        edge.stopped().await.unwrap();
+        drop(folder);
+        cluster
+    }
+
     pub(super) fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.edge.address())
     }

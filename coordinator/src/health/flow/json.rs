@@ -1,5 +1,6 @@
 //! JSON form of flow reports.
 
+use crate::health::edges;
 use serde::ser::SerializeStruct as _;
 use serde::{Serialize, Serializer};
 use tidemark_proto::v1;
@@ -9,11 +10,15 @@ pub(crate) struct FlowJson<'a>(pub(crate) &'a v1::Flow);
 impl Serialize for FlowJson<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self(flow) = self;
-        let mut json = serializer.serialize_struct("Flow", 6)?;
+        let mut json = serializer.serialize_struct("Flow", 7)?;
         json.serialize_field("timeMs", &flow.time_ms)?;
         json.serialize_field("stages", &flow.stages.iter().map(StageJson::of).collect::<Vec<_>>())?;
         json.serialize_field("findings", &flow.findings.iter().map(FindingJson::of).collect::<Vec<_>>())?;
         json.serialize_field("members", &flow.members.iter().map(MemberJson::of).collect::<Vec<_>>())?;
+        json.serialize_field(
+            "edges",
+            &Vec::from_iter(edges::all(flow).into_iter().filter_map(EdgeJson::new)),
+        )?;
         json.serialize_field("missing", &flow.missing)?;
         json.serialize_field("placement", &flow.placement.as_ref().map(PlacementJson::of))?;
         json.end()
@@ -58,6 +63,39 @@ struct PartJson<'a> {
 
 fn parts(parts: &[v1::StagePart]) -> Vec<PartJson<'_>> {
     parts.iter().map(|part| PartJson { name: &part.name, count: part.count }).collect()
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct EdgeJson<'a> {
+    address: &'a str,
+    state: &'static str,
+    report_age_ms: u64,
+    last_event_ms: Option<i64>,
+    spooled_events: u64,
+    is_spool_full: bool,
+    rejected_events: Vec<PartJson<'a>>,
+    refused_requests: Vec<PartJson<'a>>,
+}
+
+impl<'a> EdgeJson<'a> {
+    fn new(edge: &'a v1::EdgeStatus) -> Option<Self> {
+        let report = edge.report.as_ref()?;
+        Some(Self {
+            address: &edge.address,
+            state: match (report.has_stopped, edge.is_silent) {
+                (true, _) => "stopped",
+                (false, true) => "silent",
+                (false, false) => "running",
+            },
+            report_age_ms: edge.report_age_ms,
+            last_event_ms: (report.last_event_ms != 0).then_some(report.last_event_ms),
+            spooled_events: report.spooled_events,
+            is_spool_full: report.is_spool_full,
+            rejected_events: parts(&report.rejected_events),
+            refused_requests: parts(&report.refused_requests),
+        })
+    }
 }
 
 impl<'a> StageJson<'a> {

@@ -1,7 +1,7 @@
 //! Stages of the flow of events, each with its count, rate and lag. The functions are pure.
 
 use crate::health::format::{names, since};
-use crate::health::{CounterChange, RecentChanges};
+use crate::health::{CounterChange, RecentChanges, edges};
 use std::collections::BTreeMap;
 use tidemark_model::data::digits::thousands;
 use tidemark_proto::v1::{self, Severity};
@@ -104,6 +104,10 @@ fn stage_of<'a>(
     }
 }
 
+fn sum(parts: &[v1::StagePart]) -> u64 {
+    parts.iter().map(|part| part.count).fold(0, u64::saturating_add)
+}
+
 /// Nodes that have reported their status.
 struct Nodes<'a> {
     report: &'a v1::Flow,
@@ -150,7 +154,14 @@ impl Nodes<'_> {
         let parts = self.flows.iter().flat_map(|(_, flow)| &flow.rejected_events);
         let stage =
             stage_of("rejected", "events", recent.rejected, parts.map(|part| (&*part.name, part.count)));
-        let explanation = match stage.parts.iter().max_by_key(|part| part.count) {
+        let edges = edges::all(self.report);
+        let [rejected, refused] = [
+            edges::total(&edges, |report| sum(&report.rejected_events)),
+            edges::total(&edges, |report| sum(&report.refused_requests)),
+        ];
+        let is_none_at_edges = rejected == 0 && refused == 0;
+        let mut explanation = match stage.parts.iter().max_by_key(|part| part.count) {
+            None if !is_none_at_edges => "The nodes have rejected no event.".to_owned(),
             None => "No event was rejected.".to_owned(),
             Some(most) => {
                 format!(
@@ -160,6 +171,11 @@ impl Nodes<'_> {
                 )
             }
         };
+        if !is_none_at_edges {
+            let [rejected, refused] = [rejected, refused].map(thousands);
+            explanation +=
+                &format!(" At edges, {rejected} events were rejected and {refused} requests were refused.");
+        }
         v1::Stage { explanation, ..stage }
     }
 

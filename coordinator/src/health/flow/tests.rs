@@ -454,3 +454,40 @@ fn the_certificate_of_a_node_is_a_finding_in_its_last_fourteen_days() {
     };
     assert_eq!([None, Some(14), Some(13)].map(is_ending), [false, false, true]);
 }
+
+#[test]
+fn a_silent_edge_is_a_finding_unless_it_has_stopped_cleanly_beside_another() {
+    let edge = |id: u64, is_silent, has_stopped, spooled_events| v1::EdgeStatus {
+        id,
+        address: format!("e{id}:8200"),
+        report: Some(v1::EdgeReport { has_stopped, spooled_events, ..v1::EdgeReport::default() }),
+        report_age_ms: if is_silent { 20_000 } else { 0 },
+        is_silent,
+    };
+    let running = edge(1, false, false, 5);
+    let failed = edge(2, true, false, 0);
+    let stopped = edge(3, true, true, 0);
+    let mut full = running.clone();
+    full.report.get_or_insert_default().is_spool_full = true;
+    for (edges, condition, explanation) in [
+        (vec![running.clone(), stopped.clone()], Fine, ""),
+        (vec![edge(1, true, false, 0), running.clone()], Fine, ""),
+        (
+            vec![running.clone(), failed.clone()],
+            Questionable,
+            "The edge at e2:8200 has been silent for 20 s. Start",
+        ),
+        (
+            vec![running, edge(3, true, true, 7)],
+            Questionable,
+            "stopped for 20 s. Events on disk at the last report: 7.",
+        ),
+        (vec![stopped], Questionable, "stopped for 20 s. No other edge reports."),
+        (vec![failed], OnFire, "silent for 20 s. No other edge reports."),
+        (vec![full], OnFire, "has a full spool"),
+    ] {
+        let report = flow(vec![node("n1", |status, _| status.edges = edges)]);
+        let stage = stage_with(&report, &RecentChanges::default(), "received");
+        assert!(stage.condition() == condition && stage.explanation.contains(explanation), "{stage:?}");
+    }
+}

@@ -2,10 +2,12 @@
 
 mod logs;
 mod mailbox;
+pub(crate) mod reports;
 mod roster;
 
 use super::{Inner, Services};
 use parking_lot::Mutex;
+use reports::EdgeReports;
 use roster::Roster;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -32,12 +34,11 @@ impl Services {
     pub(crate) fn edges(&self) -> EdgeService {
         let node = Arc::clone(&self.0);
         let roster = Arc::new(Mutex::new(Roster::new(node.clock.now())));
-        let clock = Arc::clone(&node.clock);
-        let aging = Arc::clone(&roster);
+        let aging = EdgeService { node: Arc::clone(&node), roster: Arc::clone(&roster) };
         tokio::spawn(node.shutdown.clone().run_until_cancelled_owned(async move {
             loop {
                 tokio::time::sleep(FORGET_EVERY).await;
-                aging.lock().forget_old(clock.now());
+                aging.forget_old();
             }
         }));
         EdgeService { node, roster }
@@ -45,6 +46,17 @@ impl Services {
 }
 
 impl EdgeService {
+    fn forget_old(&self) {
+        self.roster.lock().forget_old(self.node.clock.now());
+        let has_other_keeper = self.keeper().is_some();
+        let mut reports = self.node.edge_reports.lock();
+        // The edges report to that node now, so all would look silent here.
+        if has_other_keeper {
+            *reports = EdgeReports::default();
+        }
+        reports.forget_old();
+    }
+
     /// Returns a client of the node that keeps the roster; `None` if this one does.
     fn keeper(&self) -> Option<EdgesClient<Link>> {
         let routing = Arc::clone(&self.node.router.routing.borrow());
@@ -74,7 +86,13 @@ impl EdgeService {
                 site.timezone = calendars.of(&site.site).timezone.name().to_owned();
             }
         }
+        let id = edge_id(&request.secret);
+        let address = request.contact.as_ref().map(|contact| contact.address.clone());
+        let report = request.report.take();
         let mut reply = self.roster.lock().check_in(request, self.node.clock.now())?;
+        if let Some(report) = report.filter(|_| !reply.has_twin) {
+            self.node.edge_reports.lock().add(id, address.as_deref(), report);
+        }
         for site in reply.sites.iter_mut().filter(|_| calendars.is_none()) {
             site.timezone.clear();
         }

@@ -17,7 +17,12 @@ impl Inner {
     pub(super) fn status(&self) -> v1::StatusReply {
         let status = self.anti_entropy.status();
         let flow = status.flow.map(|flow| v1::NodeFlow { regions: self.regions.flows(), ..flow });
-        v1::StatusReply { health: Some(self.health()), flow, ..status }
+        v1::StatusReply {
+            health: Some(self.health()),
+            flow,
+            edges: self.edge_reports.lock().statuses(),
+            ..status
+        }
     }
 
     fn health(&self) -> v1::NodeHealth {

@@ -1,4 +1,4 @@
-// Flow view: the stages of the data, the nodes and the shards.
+// Flow view: the stages of the data, the edges, the nodes and the shards.
 
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Flow } from "../../gen/tidemark/v1/services_pb";
@@ -6,6 +6,7 @@ import { client } from "../../live";
 import { keepOpen } from "../../live/keep-open";
 import { Refusal, type ViewProps } from "../../parts/problems";
 import { conditionOf, worst } from "./condition";
+import { Edges } from "./edges";
 import { Findings } from "./findings";
 import "./flow.css";
 import { MemberHistory } from "./members";
@@ -63,6 +64,7 @@ function FlowContent({ flow }: { flow: Flow }) {
         {selected && <StageDetails stage={selected} />}
       </StageList>
       <Findings findings={flow.findings} />
+      <Edges flow={flow} />
       <h2>Nodes and shards</h2>
       <section class="panel flow-cluster" aria-label="Nodes and shards">
         <Ring

@@ -152,6 +152,7 @@ pub(super) const FLOW: Shape = Object(
         Field::required("stages", OBJECTS),
         Field::required("findings", OBJECTS),
         Field::required("members", OBJECTS),
+        Field::required("edges", OBJECTS),
         Field::required("missing", Shape::TEXTS),
         Field::required("placement", Either(&[Shape::ANY_OBJECT, Null])),
     ],
