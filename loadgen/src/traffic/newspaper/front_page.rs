@@ -4,6 +4,7 @@
 
 use super::page::Page;
 use super::profile::HOUR_MS;
+use super::rhythm::surge_ms;
 use super::stories::{Article, Stories};
 use crate::traffic::random::{Random, by_weight};
 use crate::traffic::text;
@@ -54,8 +55,9 @@ pub(super) struct Edition {
 impl Edition {
     pub(super) fn arrange(stories: &Stories, now_ms: i64, time_ms: i64) -> Self {
         let from_ms = time_ms - (time_ms - now_ms + EDITION_AGE_MS).rem_euclid(HOUR_MS);
-        let viral =
-            stories.viral(from_ms).filter(|story| VIRAL_LEAD_MS.contains(&(from_ms - story.since_ms)));
+        let viral = stories.viral(from_ms).filter(|story| {
+            VIRAL_LEAD_MS.contains(&(from_ms - story.since_ms)) || surge_ms(now_ms).contains(&from_ms)
+        });
         let viral = viral.map(|story| &story.page);
         let mut current = viral.into_iter().chain(by_interest(stories, from_ms));
         let most_read = viral.into_iter().chain(by_interest(stories, from_ms - 8 * HOUR_MS));

@@ -21,10 +21,10 @@ use super::audience::Audience;
 use super::random::{Random, by_weight, hash, stream};
 use bytes::Bytes;
 use page::Page;
-use profile::{BOTS, BOTS_PER_VIEW, LINKS, PAGES_PER_VISIT};
+use profile::{BOTS, BOTS_PER_VIEW, LINKS, PAGES_PER_VISIT, SURGE_LINK};
 use rand::RngExt as _;
 use readers::{Person, audience_profile, visit_origin};
-use rhythm::Rhythm;
+use rhythm::{Rhythm, SURGE_SHARE, surge_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stories::Stories;
@@ -104,8 +104,8 @@ pub(super) struct VisitStep {
 }
 
 impl Newspaper {
-    /// Makes the generator for the time from `from` on, with this average number of page views per second. A story goes viral shortly
-    /// before `now`, and others some days earlier. The week before `now` is better than the earlier ones.
+    /// Makes the generator for the time from `from` on, with this average number of page views per second. A story is viral all
+    /// through the day of `now`, and others were some days earlier. The week before `now` is better than the earlier ones.
     pub fn new(seed: u64, site: &str, from: EventTime, now: EventTime, views_per_second: f64) -> Self {
         let views_per_second = views_per_second.max(f64::MIN_POSITIVE);
         let visits_per_second = views_per_second / PAGES_PER_VISIT;
@@ -161,8 +161,20 @@ impl Newspaper {
             self.add(time_ms, &page, Action::Crawl(bot));
         } else {
             let country = by_weight(random.random(), by_country.into_iter());
-            let person = Person::draw(&self.audience, random, country, time_ms);
-            self.visit(time_ms, person);
+            let mut person = Person::draw(&self.audience, random, country, time_ms);
+            let is_surge = surge_ms(self.rhythm.now_ms).contains(&time_ms)
+                && self.decisions.is_surge.decide(SURGE_SHARE);
+            let page = match self.stories.viral(time_ms).filter(|_| is_surge) {
+                Some(story) => {
+                    while person.is_regular() {
+                        person = Person::draw(&self.audience, random, country, time_ms);
+                    }
+                    person.reader.link = SURGE_LINK;
+                    Arc::clone(&story.page)
+                }
+                None => self.first_page(time_ms, &mut person),
+            };
+            self.visit(time_ms, person, page);
         }
     }
 

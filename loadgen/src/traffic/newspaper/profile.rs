@@ -133,6 +133,8 @@ pub(in crate::traffic) const LINKS: [(f64, &str, &str, f64); 20] = [
 ];
 /// Positions in [`LINKS`] of the newsletters: most of their readers come in the morning.
 pub(super) const NEWSLETTERS: Range<usize> = 12..14;
+/// Position in [`LINKS`] of Reddit, from which today's surge comes.
+pub(super) const SURGE_LINK: u16 = 7;
 /// Links to a viral story: share, and position in [`LINKS`].
 pub(super) const VIRAL_LINKS: [(f64, usize); 7] =
     [(0.42, 7), (0.26, 5), (0.1, 8), (0.08, 9), (0.07, 0), (0.05, 4), (0.02, 10)];
@@ -156,7 +158,7 @@ pub(super) struct Headline<'a> {
 
 pub(super) struct ViralStory {
     pub(super) headline: Headline<'static>,
-    /// Time from going viral until the present.
+    /// Time from going viral until the present. Each story is viral by the start of today.
     pub(super) ago_ms: i64,
 }
 

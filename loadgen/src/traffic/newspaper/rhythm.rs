@@ -1,7 +1,8 @@
-//! Number of visits at a time: days and nights, weekends, growth, and a good last week.
+//! Number of visits at a time: days and nights, weekends, growth, a good last week, and a surge today.
 
 use super::profile::{COUNTRIES, DAY_MS, GROWTH, HOUR_MS, HOURS, WEEKDAYS};
 use crate::traffic::random::{fraction, hash};
+use std::ops::Range;
 
 /// Factors for the habits of readers.
 pub(super) struct Mood {
@@ -15,6 +16,16 @@ pub(super) struct Mood {
 const GOOD_WEEK: Mood = Mood { visits: 1.0, reading_on: 1.035, reading_time: 1.1, subscribing: 1.1 };
 /// A verdict needs a quarter more views than these weeks have.
 const EARLIER_WEEKS: Mood = Mood { visits: 0.78, reading_on: 1.0, reading_time: 1.0, subscribing: 1.0 };
+
+/// Today, other readers are as many as in the earlier weeks, and a surge comes on top. So the day has a reason that names its source and story.
+const SURGE_DAY: Mood = Mood { visits: EARLIER_WEEKS.visits / (1.0 - SURGE_SHARE), ..GOOD_WEEK };
+/// Fraction of that day's visits that the surge brings.
+pub(super) const SURGE_SHARE: f64 = 0.28;
+
+/// Returns the time of the surge. It begins at midnight, so that it explains today at whatever hour the present is.
+pub(super) fn surge_ms(now_ms: i64) -> Range<i64> {
+    now_ms - now_ms.rem_euclid(DAY_MS)..now_ms + DAY_MS
+}
 
 /// Rate of visits as a function of time, around the given average.
 pub(super) struct Rhythm {
@@ -37,7 +48,13 @@ impl Rhythm {
     }
 
     pub(super) fn mood(&self, time_ms: i64) -> &'static Mood {
-        if time_ms > self.now_ms - 7 * DAY_MS { &GOOD_WEEK } else { &EARLIER_WEEKS }
+        if surge_ms(self.now_ms).contains(&time_ms) {
+            &SURGE_DAY
+        } else if time_ms > self.now_ms - 7 * DAY_MS {
+            &GOOD_WEEK
+        } else {
+            &EARLIER_WEEKS
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use super::page::{Page, slug};
 use super::profile::{
     CHECKOUT, DAY_MS, DISTRICTS, HEADLINES, HOUR_MS, Headline, LASTING, SECTIONS, VIRAL_STORIES,
 };
+use super::rhythm::surge_ms;
 use crate::traffic::random::{Random, by_weight, pick, stream};
 use rand::RngExt as _;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl Stories {
     pub(super) fn new(seed: u64, now_ms: i64) -> Self {
         let mut random = stream(seed, "viral stories", 0);
         let viral = VIRAL_STORIES.map(|story| {
-            let since_ms = now_ms - story.ago_ms;
+            let since_ms = (now_ms - story.ago_ms).min(surge_ms(now_ms).start);
             let page = Page::story(&story.headline, since_ms - UNNOTICED_MS, &mut random);
             ViralArticle {
                 since_ms,

@@ -243,9 +243,10 @@ fn the_present_is_a_good_day_at_any_hour_and_weekday() {
             });
             println!("{now_ms}, {} min: {ratios:.3?}", length_ms / 60_000);
             let [views, visits, bounces, reading] = ratios;
+            // Most readers of today's surge leave after its story.
             if !(1.3..1.5).contains(&views)
-                || !(1.25..1.47).contains(&visits)
-                || bounces > 1.0
+                || !(1.25..1.55).contains(&visits)
+                || bounces > 1.12
                 || reading < 1.0
             {
                 failures.push((now_ms, length_ms));
@@ -253,6 +254,31 @@ fn the_present_is_a_good_day_at_any_hour_and_weekday() {
         }
     }
     assert_eq!(failures, []);
+}
+
+/// Returns all views, those of visits from Reddit, and those of them on the whale's story.
+fn views_from_reddit(hits: impl Iterator<Item = Hit>) -> [f64; 3] {
+    let mut views = [0.0; 3];
+    for hit in hits {
+        let Action::View { step, .. } = hit.action else { continue };
+        let is_from_reddit = profile::LINKS[usize::from(step.person.reader.link)].1.contains("reddit");
+        views[0] += 1.0;
+        views[1] += f64::from(is_from_reddit);
+        views[2] += f64::from(is_from_reddit && hit.page.url.ends_with(b"old-harbour"));
+    }
+    views
+}
+
+#[test]
+fn one_source_and_one_story_explain_today_at_any_hour_and_weekday() {
+    for now_ms in start_times() {
+        let [today, earlier] = [now_ms, now_ms - 14 * DAY_MS]
+            .map(|until_ms| views_from_reddit(hits(now_ms, until_ms - now_ms % DAY_MS, until_ms, RATE)));
+        let [all, source, story] = std::array::from_fn(|at| today[at] - earlier[at]);
+        println!("{all} {} {}", source / all, story / source);
+        // A reason needs half of each.
+        assert!(source > 0.55 * all && story > 0.55 * source, "{now_ms}: {today:?} against {earlier:?}");
+    }
 }
 
 #[test]
@@ -270,7 +296,7 @@ fn one_of_many_young_stories_leads_at_any_hour_and_weekday() {
             }
         }
         let lead = *views.values().max().unwrap() as f64 / views.values().sum::<usize>() as f64;
-        assert!((0.14..0.4).contains(&lead), "{now_ms}: {lead}");
+        assert!((0.3..0.65).contains(&lead), "{now_ms}: {lead}");
         assert!(
             young.len() >= 12 && 3 * young.len() > 2 * views.len(),
             "{now_ms}: {} of {}",

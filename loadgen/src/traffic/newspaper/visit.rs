@@ -2,10 +2,11 @@
 
 use super::page::Page;
 use super::profile::{
-    CHECKOUT, DEAD_LINKS, LINKS, MONTHLY_CENTS, OUTWARD_LINKS, READINESS, SHARES, VIRAL_LINKS, YEARLY_CENTS,
-    YEARLY_SHARE,
+    CHECKOUT, DEAD_LINKS, LINKS, MONTHLY_CENTS, OUTWARD_LINKS, READINESS, SHARES, SURGE_LINK, VIRAL_LINKS,
+    YEARLY_CENTS, YEARLY_SHARE,
 };
 use super::readers::Person;
+use super::rhythm::surge_ms;
 use super::{Action, Newspaper, VisitStep};
 use crate::traffic::audience::Attribute;
 use crate::traffic::random::{EvenChance, by_weight, vary};
@@ -17,6 +18,8 @@ const MAX_PAGES: usize = 30;
 const FRONT_READS_ON: f64 = 0.68;
 const REGULAR_READS_ON: f64 = 0.55;
 const OCCASIONAL_READS_ON: f64 = 0.42;
+/// A reason names a story only if it has most of its source's views.
+const SURGE_READS_ON: f64 = 0.32;
 /// Probability that the page after an average story is the offer of a subscription.
 const OFFERS: f64 = 0.03;
 /// Fraction of views of stories with a signup for the newsletter.
@@ -30,6 +33,7 @@ const DEAD_CLICKS: f64 = 0.04;
 #[derive(Default)]
 pub(super) struct Decisions {
     pub(super) is_bot: EvenChance,
+    pub(super) is_surge: EvenChance,
     /// By the number of earlier pages in the visit.
     reads_on: [EvenChance; MAX_PAGES - 1],
     opens_offer: EvenChance,
@@ -46,8 +50,7 @@ struct FollowedLink {
 
 impl Newspaper {
     /// Adds the hits of a visit.
-    pub(super) fn visit(&mut self, mut time_ms: i64, mut person: Person) {
-        let mut page = self.first_page(time_ms, &mut person);
+    pub(super) fn visit(&mut self, mut time_ms: i64, person: Person, mut page: Arc<Page>) {
         let mut step =
             VisitStep { person, previous_page: None, entry_url: page.url.clone(), story_url: None };
         let mut pause_ms = 0;
@@ -85,7 +88,7 @@ impl Newspaper {
     }
 
     /// Draws the first page. A viral story replaces the reader's link with one of its own.
-    fn first_page(&mut self, time_ms: i64, person: &mut Person) -> Arc<Page> {
+    pub(super) fn first_page(&mut self, time_ms: i64, person: &mut Person) -> Arc<Page> {
         let random = &mut self.random;
         let (.., to_front) = LINKS[usize::from(person.reader.link)];
         if random.random_bool(to_front) {
@@ -124,7 +127,13 @@ impl Newspaper {
                 .decide(FRONT_READS_ON * mood.reading_on)
                 .then_some(FollowedLink { target, place: Some(place) });
         }
-        let habit = if person.is_regular() { REGULAR_READS_ON } else { OCCASIONAL_READS_ON };
+        let habit = match person.reader.link {
+            _ if person.is_regular() => REGULAR_READS_ON,
+            SURGE_LINK if earlier_pages == 0 && surge_ms(self.rhythm.now_ms).contains(&time_ms) => {
+                SURGE_READS_ON
+            }
+            _ => OCCASIONAL_READS_ON,
+        };
         if !reads_on.decide(habit * mood.reading_on) {
             return None;
         }
