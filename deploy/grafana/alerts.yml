@@ -127,6 +127,15 @@ groups:
           description: "The log names the block. Report it."
           runbook: docs/runbook.md#tidemarkblockquarantined
 
+      - alert: TidemarkEdgeSilent
+        expr: max by (node) (tidemark_condition{condition=~"edge-silent"}) >= 3
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ with $labels.node }}{{ . }}: {{ end }}An edge has not reported for 15 s. Critical if it has failed, and no other one reports."
+          description: "Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
+          runbook: docs/runbook.md#tidemarkedgesilent
+
       - alert: TidemarkPostsUnavailable
         expr: max by (node) (max_over_time(tidemark_condition{condition=~"posts-unavailable"}[100s])) >= 2
         for: 5m

@@ -236,6 +236,22 @@ tests:
               description: "The log names the block. Report it."
               runbook: docs/runbook.md#tidemarkblockquarantined
 
+  - name: TidemarkEdgeSilent
+    interval: 1m
+    input_series:
+      - { series: 'tidemark_condition{condition="edge-silent",node="n1",instance="a"}', values: "2x19 3x20" }
+      - { series: 'tidemark_condition{condition="edge-silent",node="n1",instance="b"}', values: "2x19 3x20" }
+    alert_rule_test:
+      - { eval_time: 21m, alertname: TidemarkEdgeSilent }
+      - eval_time: 22m
+        alertname: TidemarkEdgeSilent
+        exp_alerts:
+          - exp_labels: { severity: page, node: n1 }
+            exp_annotations:
+              summary: "n1: An edge has not reported for 15 s. Critical if it has failed, and no other one reports."
+              description: "Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
+              runbook: docs/runbook.md#tidemarkedgesilent
+
   - name: TidemarkPostsUnavailable
     interval: 1m
     input_series:

@@ -201,7 +201,7 @@ pub const CONDITIONS: &[Condition] = &[
             node.when(blocks > 0, Critical, format_args!("has failed on {blocks} blocks, whose events are not counted"))
         }),
     Condition::new("edge-silent", "An edge has not reported for 15 s. Critical if it has failed, and no other one reports")
-        .remedy("Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day.")
+        .remedy("Start each such edge with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day.")
         .stage("received")
         .alert(Alert::page("TidemarkEdgeSilent", Critical, 2))
         .of_cluster(|cluster| edges::silent(cluster.flow)),

@@ -516,7 +516,7 @@ async fn the_tokens_and_mails_of_a_removed_person_stop_unless_an_owner_takes_the
     }
     for (site, expected) in [
         (SHOP, json!([[["private@example.com"], true], [["ann@example.com"], false]])),
-        (OTHER, json!([[["LO@example.com", "ann@example.com"], false]])),
+        (OTHER, json!([[["ann@example.com", "LO@example.com"], false]])),
     ] {
         let mails =
             listed(site, "mail").await.into_iter().map(|mail| json!([mail["to"], mail["isSuspended"]]));
@@ -647,18 +647,21 @@ async fn a_check_finds_a_restored_site_also_if_it_was_open_before() {
         let events = json!({"site": SHOP, "events": [{"url": url}]});
         owner.send(Method::POST, "/r/v1/collect", events).await.status().is_success()
     };
-    let check = async || owner.get(&format!("/v1/check?site={SHOP}")).await;
+    let severity = async || {
+        let report = owner.get(&format!("/v1/check?site={SHOP}")).await;
+        let mut findings = report["findings"].as_array().unwrap().iter();
+        findings.find(|finding| finding["name"] == "unknown-site").map(|finding| finding["severity"].clone())
+    };
     let removal = owner.post("/v1/settings/removals", json!({"site": SHOP, "confirmation": SHOP})).await;
     until("the edge lacks the site", async || !post("/lost").await).await;
-    until("the check says so", async || check().await["verdict"] == "problems").await;
+    until("the check says so", async || severity().await == Some(json!("problem"))).await;
     let open = owner.send(Method::GET, &format!("/v1/check/follow?site={SHOP}"), "").await;
 
     assert_eq!(owner.delete(&removal).await, 204);
     until("the edge has the site", async || post("/found").await).await;
     let stream = tokio::time::timeout(WAIT_TIMEOUT, open.text()).await.unwrap().unwrap();
     assert!(stream.contains("removed or restored"), "{stream}");
-    let report = check().await;
-    assert_ne!(report["verdict"], "problems", "{report}");
+    assert_eq!(severity().await, Some(json!("notice")));
 }
 
 #[tokio::test]

@@ -176,7 +176,12 @@ async fn the_flow_has_an_edge_with_its_last_event_its_refusals_and_its_stop() {
         (edges != expected).then(|| edges.to_string())
     })
     .await;
-    assert!(flow(cluster).await["stages"][1]["explanation"].as_str().unwrap().contains("At edges, 2 events"));
+    assert!(
+        flow(cluster).await["stages"][1]["explanation"]
+            .as_str()
+            .unwrap()
+            .contains("2 at edges. Edges have refused 1")
+    );
 
     let cluster = rig.stop().await.unwrap();
     crate::access::tenants::until("the edge has stopped", async || {

@@ -2,7 +2,7 @@
 
 import { expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
-import { SITE, TestCluster } from "../support/cluster";
+import { SITE, TIMEOUT_MS, TestCluster } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
 
 let cluster: TestCluster;
@@ -27,10 +27,11 @@ test("an edge shows its last event and its refusals, and is a finding while it i
   await expect(card).toContainText("Spoolempty");
   await expect(card).toContainText("Rejected events1 negative_value");
   await expect(card).toContainText("Refused requests1 unknown_site");
+  await expect(page.locator("[data-stage=rejected]")).toContainText(/1\s*events/);
 
   await cluster.kill("edge");
   const finding = page.locator("[data-finding=edge-silent]");
-  await expect(finding).toContainText(`The edge at ${edge} has been silent`);
+  await expect(finding).toContainText(`The edge at ${edge} has been silent`, { timeout: TIMEOUT_MS });
   await expect(card).toHaveAttribute("data-state", "silent");
   await expect(page.locator("[data-stage=received]")).toContainText("On fire");
   await expectAccessible(page);

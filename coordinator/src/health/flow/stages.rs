@@ -89,11 +89,13 @@ fn stage_of<'a>(
 ) -> v1::Stage {
     let mut by_name: BTreeMap<&str, u64> = BTreeMap::new();
     for (name, count) in parts {
-        *by_name.entry(name).or_default() += count;
+        // Any token that sends events can report the counts of an edge.
+        let total = by_name.entry(name).or_default();
+        *total = total.saturating_add(count);
     }
     v1::Stage {
         name: name.to_owned(),
-        count: by_name.values().sum(),
+        count: by_name.values().copied().fold(0, u64::saturating_add),
         unit: unit.to_owned(),
         per_second: change.per_second,
         parts: by_name
@@ -104,8 +106,8 @@ fn stage_of<'a>(
     }
 }
 
-fn sum(parts: &[v1::StagePart]) -> u64 {
-    parts.iter().map(|part| part.count).fold(0, u64::saturating_add)
+fn sum<'a>(parts: impl IntoIterator<Item = &'a v1::StagePart>) -> u64 {
+    parts.into_iter().map(|part| part.count).fold(0, u64::saturating_add)
 }
 
 /// Nodes that have reported their status.
@@ -137,7 +139,7 @@ impl Nodes<'_> {
         let stage = self.stage("received", "events", recent.received, |flow| flow.received_events);
         let accepted: u64 =
             self.flows.iter().map(|(_, flow)| flow.counted_events + flow.duplicate_events).sum();
-        let refused = stage.count.saturating_sub(accepted + self.rejected(recent).count);
+        let refused = stage.count.saturating_sub(accepted + sum(self.rejections()));
         let mut explanation =
             format!("{} events were sent to the nodes since they started.", thousands(stage.count));
         if refused > 0 {
@@ -150,31 +152,34 @@ impl Nodes<'_> {
         v1::Stage { explanation, ..stage }
     }
 
+    fn rejections(&self) -> impl Iterator<Item = &v1::StagePart> {
+        self.flows.iter().flat_map(|(_, flow)| &flow.rejected_events)
+    }
+
     fn rejected(&self, recent: &RecentChanges) -> v1::Stage {
-        let parts = self.flows.iter().flat_map(|(_, flow)| &flow.rejected_events);
-        let stage =
-            stage_of("rejected", "events", recent.rejected, parts.map(|part| (&*part.name, part.count)));
         let edges = edges::all(self.report);
-        let [rejected, refused] = [
-            edges::total(&edges, |report| sum(&report.rejected_events)),
-            edges::total(&edges, |report| sum(&report.refused_requests)),
-        ];
-        let is_none_at_edges = rejected == 0 && refused == 0;
-        let mut explanation = match stage.parts.iter().max_by_key(|part| part.count) {
-            None if !is_none_at_edges => "The nodes have rejected no event.".to_owned(),
-            None => "No event was rejected.".to_owned(),
-            Some(most) => {
-                format!(
-                    "{} events were rejected, most of them as {}; recently less than 1 % of all events.",
-                    thousands(stage.count),
-                    most.name
-                )
-            }
+        let reports = edges.iter().filter_map(|edge| edge.report.as_ref());
+        // Late events reach the nodes, which count them.
+        let too_late = v1::Reason::TooLate.name();
+        let at_edges =
+            reports.flat_map(|report| &report.rejected_events).filter(|part| part.name != too_late);
+        let parts = self.rejections().chain(at_edges.clone()).map(|part| (&*part.name, part.count));
+        let stage = stage_of("rejected", "events", recent.rejected, parts);
+        let count = thousands(stage.count);
+        let mut explanation = match (stage.parts.iter().max_by_key(|part| part.count), sum(at_edges)) {
+            (None, _) => "No event was rejected.".to_owned(),
+            (Some(most), 0) => format!(
+                "{count} events were rejected, most of them as {}; recently less than 1 % of all events.",
+                most.name
+            ),
+            (Some(most), at_edges) => format!(
+                "{count} events were rejected, most of them as {}; {} at edges.",
+                most.name,
+                thousands(at_edges)
+            ),
         };
-        if !is_none_at_edges {
-            let [rejected, refused] = [rejected, refused].map(thousands);
-            explanation +=
-                &format!(" At edges, {rejected} events were rejected and {refused} requests were refused.");
+        if let refused @ 1.. = edges::total(&edges, |report| sum(&report.refused_requests)) {
+            explanation += &format!(" Edges have refused {} whole requests.", thousands(refused));
         }
         v1::Stage { explanation, ..stage }
     }

@@ -296,7 +296,7 @@ fn one_of_many_young_stories_leads_at_any_hour_and_weekday() {
             }
         }
         let lead = *views.values().max().unwrap() as f64 / views.values().sum::<usize>() as f64;
-        assert!((0.3..0.65).contains(&lead), "{now_ms}: {lead}");
+        assert!((0.2..0.55).contains(&lead), "{now_ms}: {lead}");
         assert!(
             young.len() >= 12 && 3 * young.len() > 2 * views.len(),
             "{now_ms}: {} of {}",

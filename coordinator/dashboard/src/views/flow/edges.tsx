@@ -43,7 +43,7 @@ function EdgeCard({ edge, nowMs }: { edge: EdgeStatus; nowMs: bigint }) {
   const [condition, state] = stateOf(edge);
   const { lastEventMs, spooledEvents, rejectedEvents, refusedRequests } = report;
   return (
-    <li class="flow-node flow-edge" data-edge={address} data-state={state}>
+    <li class="panel flow-node flow-edge" data-edge={address} data-state={state}>
       <span class="flow-node-head">
         <strong>{address}</strong>
         <Badge condition={condition} word={state} />
