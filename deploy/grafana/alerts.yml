@@ -133,7 +133,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ with $labels.node }}{{ . }}: {{ end }}An edge has not reported for 15 s. Critical if it has failed, and no other one reports."
-          description: "Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
+          description: "Start each such edge with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
           runbook: docs/runbook.md#tidemarkedgesilent
 
       - alert: TidemarkPostsUnavailable

@@ -249,7 +249,7 @@ tests:
           - exp_labels: { severity: page, node: n1 }
             exp_annotations:
               summary: "n1: An edge has not reported for 15 s. Critical if it has failed, and no other one reports."
-              description: "Start it with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
+              description: "Start each such edge with its spool, or check its token and its way to the nodes. An edge that is gone for good leaves the list after an hour, the last one after a day."
               runbook: docs/runbook.md#tidemarkedgesilent
 
   - name: TidemarkPostsUnavailable

@@ -66,7 +66,7 @@ tidemark_server::settings! {
         /// Your own dimensions for filters and groups, separated by commas
         ///
         /// At most 64, with the default ones. Each one that events have adds a column to the events, in memory and in the store. Other
-        /// dimensions of events are ignored.
+        /// dimensions of events count as more.NAME.
         pub(crate) add_dimensions: Vec<String>
             => Flag::new("NAME", StringValueParser::new()).list().example("plan,paywall").under(SCHEMA),
 
