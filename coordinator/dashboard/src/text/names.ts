@@ -168,9 +168,9 @@ export interface Link {
   url: string;
 }
 
-/** Returns the page of a pasted link, or undefined for any other text. */
-export function linkOf(text: string): Link | undefined {
-  const [, host, rest] = /^(?:https?:\/\/|(?=www\.))([^/?#\s]+)(\S*)$/i.exec(text.trim()) ?? [];
+/** Returns the page of a pasted link, or undefined for any other text. A link to one of `sites` needs no `https://`. */
+export function linkOf(text: string, sites: readonly string[] = []): Link | undefined {
+  const [, scheme, host, rest] = /^(https?:\/\/)?([^/?#\s]+)(\S*)$/i.exec(text.trim()) ?? [];
   if (host === undefined || rest === undefined) return undefined;
   const [path = "", query = ""] = rest.replace(/#.*$/, "").split(/\?(.*)/s);
   const kept = query.split("&").filter((part) => part !== "" && !ANALYTICS.test(part.split("=")[0] ?? ""));
@@ -178,6 +178,8 @@ export function linkOf(text: string): Link | undefined {
     .toLowerCase()
     .replace(/^www\./, "")
     .replace(/:\d+$/, "");
+  const isKnown = sites.some((known) => `.${site}`.endsWith(`.${known}`)) && (rest !== "" || site.includes("."));
+  if (!scheme && !/^www\./i.test(host) && !isKnown) return undefined;
   return { site, url: typedUrl((path || "/") + (kept.length > 0 ? `?${kept.join("&")}` : "")) };
 }
 

@@ -1,27 +1,27 @@
 // Panel of pages: the top ones, or all of them with a search.
 
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { text } from "../../answers/answer";
 import { Export, SaveAll, moreRows } from "../../export/export";
 import type { SheetOptions } from "../../export/spreadsheet";
 import type { Answers } from "../../live";
 import { Gap } from "../../parts/facts";
 import { Tabs } from "../../parts/tabs";
-import { type Page, pageColumns, pageOf } from "../../queries/pages";
+import { pageColumns, pageOf } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { linkOf } from "../../text/names";
 import type { Address } from "../../state/address";
-import { NARROW, type Navigate, useMedia } from "../../state/hooks";
+import type { Navigate } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
 import { ORDER_TITLES, type PageOrder, earlierScope, orderOf, orderedPages, ordersOf, withOrder } from "./page-orders";
 import { type Scope, countOf } from "../../queries";
-import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound } from "./search";
+import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound, searchQueries } from "./search";
+import { OtherPageList, pageAddress, useOtherPages } from "./other-pages";
+import { SearchField } from "./search-field";
 import { UrlTable } from "./url-table";
 import { IMPORTED_VIEWS } from "../../state/schema";
 
-/** Pause after the last key before a search starts. */
-const TYPING_MS = 180;
 /** Letters of a search in the name of a file, which needs room for its dates. */
 const NAME_LETTERS = 16;
 
@@ -37,43 +37,47 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const { all, search } = address;
   const { urls, allUrls, byAddress, headlines } = answers;
   const found = useMemo(
-    () => (all ? foundPages(answers, scope.measure, search) : []),
+    () => (all ? foundPages(answers, scope, search) : []),
     [all, allUrls, byAddress, headlines, answers["byHeadline"], search],
   );
   const answer = !all ? urls : search.trim() === "" ? allUrls : byAddress;
   const order = orderOf(scope);
   const orders = ordersOf(scope);
   const rows = () => (all ? found : orderedPages(scope, answers));
-  const open = ({ site, url }: Page) => navigate({ view: "url", url, ...(site !== "" && { site }) });
   const more = moreRows(all || order === "top" ? answer : undefined, () => {
     const query = allUrlsQuery(scope, all ? search : "");
     // These rows come straight from the server, so own and imported views stay apart.
     const imported = answers["imported"] ? [IMPORTED_VIEWS] : [];
     return { ...query, measures: [...new Set([...query.measures, ...imported])] };
   });
-  const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), search));
+  const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), scope, search));
   const name =
     all && search !== ""
       ? `Pages with ${[...search].slice(0, NAME_LETTERS).join("")}`
       : all || order === "top"
         ? "Pages"
         : `Pages ${ORDER_TITLES[order].title.toLowerCase()}`;
+  const others = useOtherPages(scope, all ? search : "", found);
+  const isSearched = Object.keys(searchQueries(scope, search)).every((name) => answers[name]);
   /** Search whose first page is opened as soon as it is found. */
   const [entered, setEntered] = useState("");
-  const first = entered !== "" && entered === search ? found[0] : undefined;
+  const link = linkOf(search, [scope.site]);
+  // A link opens its page even if the page has no views.
+  const unread = link && others.state !== "searching" ? { site: "", url: link.url } : undefined;
+  const best = found[0] ? pageOf(found[0]) : isSearched ? (others.pages[0] ?? unread) : undefined;
+  const first = entered !== "" && entered === search ? best : undefined;
   useEffect(() => {
-    if (first) open(pageOf(first));
+    if (first) navigate({ ...pageAddress(first), ...(link && { search: "", all: false }) });
   }, [first !== undefined]);
-  /** Opens the page of a link, or the first one that was found. */
-  const enter = (typed: string) => {
-    const link = linkOf(typed);
-    const site = link && sites.includes(link.site) ? { site: link.site } : {};
-    if (link) navigate({ view: "url", url: link.url, ...site, search: "", all: false });
-    else {
-      setEntered(typed);
-      if (typed !== search) navigate({ all: true, search: typed }, all ? "replace" : "push");
-    }
-  };
+  const type = (typed: string) =>
+    navigate({ all: true, search: typed }, all ? "replace" : "push");
+  function enter(typed: string) {
+    const link = linkOf(typed, sites);
+    if (link && link.site !== scope.site && sites.includes(link.site))
+      return navigate({ ...pageAddress(link), search: "", all: false });
+    setEntered(typed);
+    if (typed !== search) type(typed);
+  }
   return (
     <section class="panel" aria-label="Pages" data-testid="table-url">
       <div class="panel-head">
@@ -89,11 +93,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
             onChoose={(name) => navigate(withOrder(name))}
           />
         )}
-        <Search
-          text={all ? search : ""}
-          onText={(text) => navigate({ all: true, search: text }, all ? "replace" : "push")}
-          onEnter={enter}
-        />
+        <SearchField text={all ? search : ""} isSettled={answers["totals"] !== undefined} onText={type} onEnter={enter} />
         <button
           type="button"
           class="small-button"
@@ -129,6 +129,9 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         <AllUrls key={search} answer={answer} rows={found} address={address} scope={scope} navigate={navigate} />
       ) : (
         <UrlTable answers={answers} address={address} scope={scope} navigate={navigate} />
+      )}
+      {all && search.trim() !== "" && isSearched && (
+        <OtherPageList {...others} isAlone={found.length === 0} address={address} navigate={navigate} />
       )}
       {!all && more && (
         <p class="panel-foot">
@@ -172,45 +175,4 @@ function recentColumns(order: PageOrder, scope: Scope): SheetOptions {
     [`usual.${count}`]: `${measureTitle(count)}, the 30 minutes before`,
   };
   return { headings, columns: [...pageColumns(scope), ...Object.keys(headings)] };
-}
-
-interface SearchProps {
-  text: string;
-  onText: (text: string) => void;
-  onEnter: (text: string) => void;
-}
-
-function Search({ text, onText, onEnter }: SearchProps) {
-  const [typed, setTyped] = useState(text);
-  const isNarrow = useMedia(NARROW);
-  const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
-  // The address changed otherwise, for example through Back.
-  useEffect(() => {
-    clearTimeout(timer.current);
-    setTyped(text);
-  }, [text]);
-  useEffect(() => () => clearTimeout(timer.current), []);
-  const type = (next: string) => {
-    setTyped(next);
-    clearTimeout(timer.current);
-    timer.current = setTimeout(() => onText(next), TYPING_MS);
-  };
-  return (
-    <input
-      type="search"
-      class="search"
-      id="search"
-      value={typed}
-      placeholder={isNarrow ? "Find a page" : "Find a page, or paste a link  ( / )"}
-      aria-label="Find a page by its headline, any part of its address, or a pasted link"
-      autocomplete="off"
-      spellcheck={false}
-      onInput={(event) => type(event.currentTarget.value)}
-      onKeyDown={(event) => {
-        if (event.key !== "Enter") return;
-        clearTimeout(timer.current);
-        onEnter(event.currentTarget.value);
-      }}
-    />
-  );
 }

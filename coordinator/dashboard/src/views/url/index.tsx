@@ -210,7 +210,7 @@ export function ChooseUrl({ sites, navigate }: Pick<ViewProps, "sites" | "naviga
   const choose = (event: SubmitEvent) => {
     event.preventDefault();
     const typed = String(new FormData(event.currentTarget as HTMLFormElement).get("url")).trim();
-    const link = linkOf(typed);
+    const link = linkOf(typed, sites);
     if (link) navigate({ view: "url", url: link.url, ...(sites.includes(link.site) && { site: link.site }) });
     else if (typed !== "") navigate({ view: "url", url: typedUrl(typed) });
   };
