@@ -16,6 +16,7 @@ import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
 import { type Address, isSite, toggleFilter } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
+import { rangeProblem } from "./state/ranges";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
 import { listedSites, useBusiestSite } from "./state/sites";
@@ -203,6 +204,8 @@ function View({ address, schema, sites, known, isEmpty, hasZone, refusal, naviga
   if (isEmpty)
     return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
   if (address.site === "" || !schema || !hasZone) return <p role="status">Loading …</p>;
+  const problem = VIEW_TRAITS[address.view].hasRange && rangeProblem(address.range, Date.now() / 1_000);
+  if (problem) return <Refusal title="This time range cannot be shown." reason={problem} />;
   const options = { address, schema, sites: sites ?? NO_SITES, navigate, onConnection };
   if (address.view === "sites") return <SitesView {...options} />;
   if (address.view === "board") return <BoardView {...options} />;

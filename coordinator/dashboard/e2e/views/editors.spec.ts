@@ -239,7 +239,7 @@ test("dates are chosen in a dialog, and kept in the address", async ({ page }) =
   await dialog.getByLabel("From: day").fill("2026-01-03");
   await dialog.getByLabel("To, including this day: day").fill("2026-01-01");
   await dialog.getByRole("button", { name: "Show" }).click();
-  await expect(dialog.getByRole("alert")).toHaveText("The end is before the start.");
+  await expect(dialog.getByRole("alert")).toContainText("The end is not after the start.");
   await dialog.getByLabel("To, including this day: day").fill("2026-01-04");
   await dialog.getByRole("button", { name: "Show" }).click();
   await expect(dialog).toBeHidden();

@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { Dialog } from "../parts/dialog";
-import { isRange } from "../state/ranges";
+import { STEP_SECONDS, fixedRange, rangeOf, rangeProblem, todayOf } from "../state/ranges";
 import { dateOf, zoneTitle } from "../state/zone";
 
 interface Props {
@@ -12,10 +12,18 @@ interface Props {
   onRange: (range: string) => void;
 }
 
+/** Returns a range as two dates, with times only if it is shorter than a day. Most people choose whole days. */
+function asDates(name: string): string {
+  if (name.includes("..")) return name;
+  const today = todayOf(Date.now() / 1_000);
+  const { start, end, seconds } = rangeOf(name, today);
+  if (start === undefined && seconds < STEP_SECONDS["1d"]) return fixedRange(name, today);
+  return `${dateOf(start ?? today.now - seconds)}..${end === undefined ? today.date : dateOf(end - 1)}`;
+}
+
 export function DatesDialog({ range, onClose, onRange }: Props) {
   const [error, setError] = useState("");
-  const today = dateOf(Date.now() / 1_000);
-  const [from = "", to = ""] = range.includes("..") ? range.split("..") : [];
+  const [[from = "", to = ""]] = useState(() => asDates(range).split(".."));
   const [fromDate = "", fromTime = ""] = from.split("T");
   const [toDate = "", toTime = ""] = to.split("T");
   const choose = (event: SubmitEvent) => {
@@ -26,8 +34,9 @@ export function DatesDialog({ range, onClose, onRange }: Props) {
       return String(fields.get(name)) + (time === "" ? "" : `T${time}`);
     };
     const chosen = `${moment("from")}..${moment("to")}`;
-    if (!isRange(chosen)) {
-      setError("The end is before the start.");
+    const problem = rangeProblem(chosen, Date.now() / 1_000);
+    if (problem !== undefined) {
+      setError(problem);
       return;
     }
     onRange(chosen);
@@ -41,8 +50,8 @@ export function DatesDialog({ range, onClose, onRange }: Props) {
         type="date"
         name={name}
         required
-        max={today}
-        defaultValue={value || today}
+        max="2099-12-31"
+        defaultValue={value}
         aria-label={`${label}: day`}
       />
       <input
@@ -59,7 +68,7 @@ export function DatesDialog({ range, onClose, onRange }: Props) {
       <form onSubmit={choose}>
         {date("from", "From", fromDate, fromTime)}
         {date("to", "To, including this day", toDate, toTime)}
-        <p class="muted">The times are optional, and in {zoneTitle()}.</p>
+        <p class="muted">The times are optional, and in {zoneTitle()}. They are rounded to five minutes, or to whole days if the range is longer than 14 days.</p>
         <p class="form-error" role="alert">
           {error}
         </p>

@@ -113,6 +113,15 @@ export function isRange(name: string): boolean {
   return momentOf(first, timeOf(from)) < endOf(last, to);
 }
 
+/** Returns the reason why chosen dates cannot be counted, with the remedy. */
+export function rangeProblem(name: string, now: number): string | undefined {
+  const [, first, from] = CHOSEN.exec(name) ?? [];
+  if (first !== undefined && first < "2000") return "The start is before the year 2000. Write the year with four digits.";
+  if (!isRange(name)) return "The end is not after the start. Choose a later end.";
+  if (first !== undefined && momentOf(first, timeOf(from)) > now) return "The start is in the future. Choose an earlier one.";
+  return undefined;
+}
+
 /**
  * Returns the name of the range from one step of a chart to another, both included. A single step of five minutes is
  * widened to its hour, unless the chart shows no more than that.
@@ -159,19 +168,21 @@ export function rangeOf(name: string, today: Today): Range {
 /** Date, and an optional time like `T18:00`. */
 type Moment = [date: string, time: string | undefined];
 
-/** Returns the range between two chosen dates. */
+/** Returns the range between two chosen dates. Its ends are rounded outwards, and its label names what is counted. */
 function chosen(name: string, [first, from]: Moment, [last, to]: Moment, today: Today): Range {
-  const [start, end] = [momentOf(first, timeOf(from)), endOf(last, to)];
+  const step = STEP_SECONDS["5m"];
+  const start = stepStart(momentOf(first, timeOf(from)), step);
+  const end = stepStart(endOf(last, to) - 1, step) + step;
   // Ranges in days have no times.
   const isInDays = isCoarse(start, end, today);
   const hasTime = !isInDays && (from ?? to) !== undefined;
   const year = first.slice(0, 4) === today.date.slice(0, 4) ? {} : ({ year: "numeric" } as const);
   const time = hasTime ? ({ hour: "2-digit", minute: "2-digit" } as const) : {};
   const format = siteFormat({ day: "numeric", month: "short", ...year, ...time });
-  const label = format.formatRange(start * 1_000, (hasTime ? end : end - 1) * 1_000);
-  const named = { name, label, words: label };
   const [opened, closed] = isInDays ? [startOfDay(first), startOfDay(dateAfter(dateOf(end - 1), 1))] : [start, end];
-  return between(named, opened, closed > today.now ? undefined : closed, today, closed);
+  const dates = format.formatRange(start * 1_000, (hasTime ? end : end - 1) * 1_000);
+  const label = opened === start && closed === end ? dates : `${dates}, whole days`;
+  return between({ name, label, words: label }, opened, closed > today.now ? undefined : closed, today, closed);
 }
 
 /** Returns true if a range is shown in days, because it is long or old. */
