@@ -28,9 +28,14 @@ export function useAddress(): [Address, Navigate] {
     addEventListener("popstate", back);
     return () => removeEventListener("popstate", back);
   }, []);
+  // The address of the Now view has no range, so the range of the other views waits here.
+  const keptRange = useRef(address.range);
+  if (address.view !== "now" && address.view !== "url") keptRange.current = address.range;
   const navigate = useCallback<Navigate>((change, how = "push") => {
     const address = parseAddress(location.search);
-    const next = { ...address, ...(typeof change === "function" ? change(address) : change) };
+    const changed = typeof change === "function" ? change(address) : change;
+    const range = address.view === "now" && changed.view !== "url" ? keptRange.current : address.range;
+    const next = { ...address, range, ...changed };
     const target = location.pathname + formatAddress(next);
     if (how === "replace") history.replaceState(null, "", target);
     else if (target !== location.pathname + location.search) history.pushState(null, "", target);
