@@ -1,7 +1,7 @@
 // Panel that says in a sentence and a chart if today has more views than the same weekdays before it.
 
 import { useMemo } from "preact/hooks";
-import { entries, number, seconds } from "../../answers/answer";
+import { entries, figure, number, seconds } from "../../answers/answer";
 import { ifComplete } from "../../answers/completeness";
 import type { Answer, Queries } from "../../live";
 import { type Scope, countOf, countQuery } from "../../queries";
@@ -9,6 +9,8 @@ import { PANEL_MS, readStanding, usualProblem, versusUsual } from "../../queries
 import type { Elapsed } from "../charts/chart";
 import { counted } from "../../text/format";
 import { measureTitle } from "../../text/measures";
+import { dimensionTitle } from "../../text/names";
+import { parseCondition } from "../../state/address";
 import { useNow } from "../../state/hooks";
 import { STEP_SECONDS } from "../../state/ranges";
 import { dateAfter, inputOf, siteFormat, startOfDay } from "../../state/zone";
@@ -24,18 +26,30 @@ const AHEAD_SECONDS = 3 * STEP_SECONDS["1h"];
 
 export function dayQueries(scope: Scope, date: string): Queries {
   const day = { ...countQuery(scope), from: date, to: dateAfter(date, 1), granularity: "5m" };
-  return { day: versusUsual(day, "usual:sum", PANEL_MS) };
+  const queries: Queries = { day: versusUsual(day, "usual:sum", PANEL_MS) };
+  // If only the site has a usual, the filters select something new.
+  if (day.filters.length > 0) queries["siteDay"] = versusUsual({ ...countQuery(scope), from: date, filters: [] });
+  return queries;
+}
+
+/** Returns the subject of a sentence about the filters: "This page", "This country". */
+function filtersSubject(where: Scope["where"]): string {
+  const [dimension = "", ...others] = Object.keys(where);
+  const isOne = others.length === 0 && where[dimension]?.length === 1 && parseCondition(dimension).operator === "";
+  return `This ${isOne ? dimensionTitle(dimension).toLowerCase() : "selection"}`;
 }
 
 interface Props extends Pick<Plot, "size"> {
   day: Answer | undefined;
+  /** Today without the filters. */
+  siteDay: Answer | undefined;
   scope: Scope;
   date: string;
   /** Reason for the verdict. */
   children?: ComponentChildren;
 }
 
-export const DayPanel = memo(({ day, scope, date, size, children }: Props) => {
+export const DayPanel = memo(({ day, siteDay, scope, date, size, children }: Props) => {
   const start = startOfDay(date);
   const length = startOfDay(dateAfter(date, 1)) - start;
   const elapsed = useNow() - start;
@@ -63,11 +77,13 @@ export const DayPanel = memo(({ day, scope, date, size, children }: Props) => {
         {standing && <span class="usual-span">Usual by then: {spanOf(standing)}.</span>}
       </p>
       {children}
-      {!standing && (
+      {!standing && (siteDay || Object.keys(scope.where).length === 0) && (
         <p class="muted">
-          {latest[`reason.${count}`] === "too_few_weeks"
-            ? `There is no usual yet. It takes 3 earlier ${weekday}s that were counted in full, and ${thereAre(samples)}.`
-            : `There is no usual yet. Too little was counted on earlier ${weekday}s.`}
+          {latest[`reason.${count}`] !== "too_few_weeks"
+            ? `There is no usual yet. Too little was counted on earlier ${weekday}s.`
+            : figure(siteDay, `usual.${count}`) === null
+              ? `There is no usual yet. It takes 3 earlier ${weekday}s that were counted in full, and ${thereAre(samples)}.`
+              : `${filtersSubject(scope.where)} is new. It gets a usual after 3 ${weekday}s.`}
         </p>
       )}
     </UsualPanel>

@@ -66,7 +66,7 @@ export function NowView(props: ViewProps) {
       {screen.hasAnswers ? (
         <div class="now">
           <Pulse answers={answers} scope={settings.scope} />
-          <DayPanel day={answers["day"]} scope={settings.scope} date={date} size={size}>
+          <DayPanel day={answers["day"]} siteDay={answers["siteDay"]} scope={settings.scope} date={date} size={size}>
             {hasReason && <Reason answer={answers["why"]} navigate={navigate} />}
           </DayPanel>
           <GoalToday answers={answers} scope={settings.scope} address={address} navigate={navigate} />

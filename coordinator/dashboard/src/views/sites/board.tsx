@@ -104,6 +104,7 @@ export function BoardView(props: ViewProps) {
       </section>
       <DayPanel
         day={day}
+        siteDay={answers["siteDay"]}
         scope={scope}
         date={date}
         size={{
