@@ -16,7 +16,9 @@ import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
 import { type Address, isSite, toggleFilter } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
-import { rangeProblem } from "./state/ranges";
+import { linkTo } from "./parts/link";
+import { hidesMinutes } from "./queries/few-readers";
+import { rangeOf, rangeProblem, todayOf } from "./state/ranges";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
 import { listedSites, useBusiestSite } from "./state/sites";
@@ -172,9 +174,11 @@ function asksQueries({ view }: Address, site: string): boolean {
 }
 
 /** Returns true if the current view has a stream. */
-function hasStream({ view, url }: Address, site: string, isEmpty: boolean): boolean {
+function hasStream(address: Address, site: string, isEmpty: boolean): boolean {
+  const { view, url } = address;
   if (view === "flow") return true;
   if (view === "compare" || view === "check" || view === "settings") return false;
+  if (problemOf(address) || isWithheld(address)) return false;
   return !isEmpty && site !== "" && (view !== "url" || url !== "");
 }
 
@@ -204,8 +208,9 @@ function View({ address, schema, sites, known, isEmpty, hasZone, refusal, naviga
   if (isEmpty)
     return <FirstEvent address={address} schema={schema} isAlone={sites?.length === 0} navigate={navigate} />;
   if (address.site === "" || !schema || !hasZone) return <p role="status">Loading …</p>;
-  const problem = VIEW_TRAITS[address.view].hasRange && rangeProblem(address.range, Date.now() / 1_000);
+  const problem = problemOf(address);
   if (problem) return <Refusal title="This time range cannot be shown." reason={problem} />;
+  if (isWithheld(address)) return <HoursOnly address={address} navigate={navigate} />;
   const options = { address, schema, sites: sites ?? NO_SITES, navigate, onConnection };
   if (address.view === "sites") return <SitesView {...options} />;
   if (address.view === "board") return <BoardView {...options} />;
@@ -219,6 +224,28 @@ function View({ address, schema, sites, known, isEmpty, hasZone, refusal, naviga
   if (address.view === "events") return <EventsView {...options} />;
   if (address.url === "") return <ChooseUrl {...options} />;
   return <UrlView {...options} />;
+}
+
+function problemOf({ view, range }: Address): string | undefined {
+  return VIEW_TRAITS[view].hasRange && rangeProblem(range, Date.now() / 1_000);
+}
+
+/** Returns true if the view has minutes that a shared link may not show. */
+function isWithheld({ view, range, where }: Address): boolean {
+  if (!hidesMinutes(where)) return false;
+  return !VIEW_TRAITS[view].hasRange || rangeOf(range, todayOf(Date.now() / 1_000)).granularity === "5m";
+}
+
+function HoursOnly({ address, navigate }: Pick<ViewOptions, "address" | "navigate">) {
+  const view = VIEW_TRAITS[address.view].hasRange ? address.view : "traffic";
+  return (
+    <p class="band" data-kind="note" role="status" data-testid="hours-only">
+      <span>
+        A shared link shows a city or a campaign only by the hour, because minutes could reveal what one person reads.
+      </span>
+      <a {...linkTo(address, { view, range: "24h" }, navigate)}>Show the last 24 hours</a>
+    </p>
+  );
 }
 
 function titleOf({ view, url }: Address): string {

@@ -6,6 +6,7 @@ import { type Address, type Filters, parseCondition } from "../state/address";
 import type { Range } from "../state/ranges";
 import { type Schema, hasKinds, isAdHoc, mainMeasure, measuresOf, readingMeasure } from "../state/schema";
 import { isPerCount } from "../text/measures";
+import { hidesMinutes } from "./few-readers";
 import { pageColumns } from "./pages";
 import { type PanelChoice, canDivide, configuredDimensions, isOfLink, isWanted, substitutes } from "./panels";
 import { withReturns } from "./returns";
@@ -140,8 +141,8 @@ export function overviewQueries(scope: Scope): Queries {
 }
 
 /** Returns true if the visitors of the last five minutes are known, and belong to the range. */
-export function hasActive({ schema, audience, range }: Pick<Scope, "schema" | "audience" | "range">): boolean {
-  return range.end === undefined && audience === "people" && schema.measures.has("active");
+export function hasActive({ schema, audience, range, where }: Scope): boolean {
+  return range.end === undefined && audience === "people" && schema.measures.has("active") && !hidesMinutes(where);
 }
 
 export function readingQuery(scope: Scope): Query {

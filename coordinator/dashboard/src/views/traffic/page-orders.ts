@@ -3,6 +3,7 @@
 import { type Entry, entries, number } from "../../answers/answer";
 import { mixesCurrencies } from "../../answers/money";
 import type { Answers, Queries } from "../../live";
+import { hidesMinutes } from "../../queries/few-readers";
 import { BYLINE, pageColumns } from "../../queries/pages";
 import { withPanel } from "../../state/address";
 import { STEP_SECONDS } from "../../state/ranges";
@@ -54,14 +55,14 @@ export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = 
 };
 
 /** Returns the orders to choose from. A range in the past has only its own numbers. */
-export function ordersOf(scope: Pick<Scope, "schema" | "audience" | "range">): PageOrder[] {
+export function ordersOf(scope: Pick<Scope, "schema" | "audience" | "range" | "where">): PageOrder[] {
   const orders: PageOrder[] = ["top"];
-  if (scope.range.end === undefined) orders.push("rising");
+  if (scope.range.end === undefined && !hidesMinutes(scope.where)) orders.push("rising");
   if (scope.audience === "people" && scope.schema.measures.has(TIME_SPENT)) orders.push("longest");
   return orders;
 }
 
-export function orderOf(scope: Pick<Scope, "schema" | "audience" | "panels" | "range">): PageOrder {
+export function orderOf(scope: Pick<Scope, "schema" | "audience" | "panels" | "range" | "where">): PageOrder {
   return ordersOf(scope).find((order) => order === scope.panels[PANEL]) ?? "top";
 }
 

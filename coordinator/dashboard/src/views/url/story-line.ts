@@ -5,14 +5,12 @@ import { ifComplete } from "../../answers/completeness";
 import type { Answers, Queries } from "../../live";
 import { type Scope, countQuery } from "../../queries";
 import { fineSteps, lengthInDays } from "../../state/ranges";
-import { IS_SHARED_PAGE } from "../../live/token";
+import { hidesMinutes } from "../../queries/few-readers";
 
 /** The age is not known before the answers, so a day is asked for in both steps. */
 export function storyLineQueries(scope: Scope): Queries {
   const { range, measure, schema } = scope;
-  // A shared link shows no minutes of a page for a city or a campaign.
-  const isRefused = IS_SHARED_PAGE && Object.keys(scope.where).length > 1;
-  if (schema.lacksStories || isRefused || range.granularity !== "1h" || lengthInDays(range) > 1) return {};
+  if (schema.lacksStories || hidesMinutes(scope.where) || range.granularity !== "1h" || lengthInDays(range) > 1) return {};
   return { fineSeries: { ...countQuery(scope), measures: [measure], granularity: "5m", isOptional: true } };
 }
 
