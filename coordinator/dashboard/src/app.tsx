@@ -14,8 +14,9 @@ import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
-import { type Address, isSite, toggleFilter } from "./state/address";
+import { type Address, type Filters, isSite, toggleFilter } from "./state/address";
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
+import { focusFilters } from "./parts/focus";
 import { linkTo } from "./parts/link";
 import { hidesMinutes } from "./queries/few-readers";
 import { rangeOf, rangeProblem, todayOf } from "./state/ranges";
@@ -98,8 +99,10 @@ export function App() {
   const { hasRange } = VIEW_TRAITS[address.view];
   const isBoard = address.view === "board";
   const where = applicableFilters(address);
-  const toggle = (dimension: string, value: string) =>
-    navigate({ where: toggleFilter(address.where, dimension, value) });
+  function setFilters(where: Filters) {
+    focusFilters();
+    navigate({ where });
+  }
   return (
     <Installation.Provider value={settings}>
       {!isBoard && (
@@ -130,6 +133,7 @@ export function App() {
             {hasRange && (
               <button
                 type="button"
+                id="filter"
                 class="quiet-button with-icon"
                 aria-expanded={isFiltering}
                 onClick={() => setFiltering(!isFiltering)}
@@ -145,7 +149,7 @@ export function App() {
                 onClose={() => setFiltering(false)}
               />
             )}
-            <FilterChips where={where} onToggle={toggle} onClear={() => navigate({ where: {} })} />
+            <FilterChips where={where} onToggle={(dimension, value) => setFilters(toggleFilter(address.where, dimension, value))} onClear={() => setFilters({})} />
             <LeaveOut address={{ ...address, site }} />
           </div>
         )}

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { entries, text } from "../answers/answer";
 import { own } from "../data/own";
 import { askOnce } from "../live";
+import { focusFilters } from "../parts/focus";
 import type { ViewProps } from "../parts/problems";
 import { Select } from "../parts/select";
 import { EVENTS, countQuery } from "../queries";
@@ -73,6 +74,7 @@ export function FilterForm({
     const condition = dimension + operator;
     if (!own(address.where, condition)?.includes(value))
       navigate({ where: toggleFilter(address.where, condition, value) });
+    focusFilters();
     onClose();
   }
   return (

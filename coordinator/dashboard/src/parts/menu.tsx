@@ -29,10 +29,11 @@ export function Menu({ id, summary, label, isCurrent = false, onOpen, children }
     const pressed = ({ key }: KeyboardEvent) => {
       if (key === "Escape" && element.open) close(element);
     };
-    addEventListener("click", clicked);
+    // The menu closes before its item acts, so a dialog of the item gives the focus back to the menu's button.
+    addEventListener("click", clicked, { capture: true });
     addEventListener("keydown", pressed);
     return () => {
-      removeEventListener("click", clicked);
+      removeEventListener("click", clicked, { capture: true });
       removeEventListener("keydown", pressed);
     };
   }, []);
@@ -40,6 +41,7 @@ export function Menu({ id, summary, label, isCurrent = false, onOpen, children }
     <details
       class="menu"
       ref={menu}
+      onKeyDown={moveFocus}
       onToggle={({ currentTarget }) => {
         keepOnScreen(currentTarget);
         if (currentTarget.open) onOpen?.();
@@ -57,6 +59,17 @@ export function Menu({ id, summary, label, isCurrent = false, onOpen, children }
       <div class="menu-list">{children}</div>
     </details>
   );
+}
+
+/** Lets the arrows up and down open the menu, and move through its items. */
+function moveFocus(event: KeyboardEvent): void {
+  if (event.key !== "ArrowDown" && event.key !== "ArrowUp") return;
+  event.preventDefault();
+  const menu = event.currentTarget as HTMLDetailsElement;
+  menu.open = true;
+  const items = [...menu.querySelectorAll<HTMLElement>("a[href], button:enabled, input")];
+  const at = items.indexOf(event.target as HTMLElement);
+  items.at(event.key === "ArrowDown" ? (at + 1) % items.length : Math.max(at, 0) - 1)?.focus();
 }
 
 function close(menu: HTMLDetailsElement): void {

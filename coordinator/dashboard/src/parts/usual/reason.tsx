@@ -5,6 +5,7 @@ import type { Why } from "../../gen/tidemark/v1/query_pb";
 import type { Answer } from "../../live";
 import type { Navigate } from "../../state/hooks";
 import { valueName } from "../../text/names";
+import { focusFilters } from "../focus";
 
 export function readReason(answer: Answer | undefined): Why | undefined {
   return answer?.facts?.why[0];
@@ -37,7 +38,10 @@ export function Reason({ answer, navigate }: { answer: Answer | undefined; navig
         <button
           type="button"
           title="Show only these"
-          onClick={() => navigate(({ where }) => ({ where: { ...where, ...filters } }))}
+          onClick={() => {
+focusFilters();
+navigate(({ where }) => ({ where: { ...where, ...filters } }));
+}}
         >
           {marked(reason)}.
         </button>
