@@ -19,7 +19,7 @@ export interface SheetOptions {
 type SheetScope = Pick<Scope, "schema" | "range" | "audience">;
 type Column = [heading: string, cell: (row: Entry) => string | number | null];
 
-const VERSUS = "versus.";
+const COMPARISONS: Record<string, string> = { usual: "usual", low: "usual from", high: "usual to" };
 /** Formulas of spreadsheets refer to headings, so files keep these when a screen changes its words. */
 export const FIXED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
 
@@ -54,7 +54,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
       row[name] && row[count] ? rounded(Number(row[name]) / Number(row[count]) / 60_000, 2) : null;
     return [`Time per ${count === "views" ? "view" : measureTitle(count).toLowerCase()} (minutes)`, perView];
   }
-  const measure = name.startsWith(VERSUS) ? name.slice(VERSUS.length) : name;
+  const [, prefix, measure = name] = /^(versus|usual|low|high)\.(.+)/.exec(name) ?? [];
   const title =
     audience === "bots" && measure === "requests"
       ? "Requests"
@@ -67,7 +67,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
     const value = number(row[name]);
     return value === null ? null : rounded(value * factor, digits);
   };
-  return [`${title}${measure === name ? "" : `, ${range.versusLabel}`}${suffix}`, cell];
+  return [`${title}${prefix ? `, ${own(COMPARISONS, prefix) ?? range.versusLabel}` : ""}${suffix}`, cell];
 }
 
 function unitOf(measure: string): { suffix: string; factor: number; digits: number } {

@@ -1,6 +1,5 @@
 // Chart of one measure over a time range, in front of the usual. A click or a drag shows a part of the range.
 
-import { useMemo } from "preact/hooks";
 import { entries, seconds } from "../../answers/answer";
 import { type Series, addedUp } from "../../answers/series";
 import type { Answer } from "../../live";
@@ -48,12 +47,11 @@ export function TimeChart({
   notes = [],
   navigate,
 }: Props) {
-  const rows = useMemo(() => new Map(entries(usual).map((row) => [seconds(row["time"]), row])), [usual]);
   if (!series) return <div style={{ height: `${height + LEGEND_PIXELS}px` }} />;
   const step = STEP_SECONDS[range.granularity];
   const format = measureFormat(measure);
-  const { band, lines } = usualBackground(series.times.map((time) => readStanding(rows.get(time), measure)));
-  const hasEarlier = showsEarlier && !band && series.then.some((value) => value !== null);
+  const { standings, hasEarlier } = comparisonOf(series, usual, measure, showsEarlier);
+  const { band, lines } = usualBackground(standings);
   const behind: Line[] = hasEarlier
     ? [{ label: capital(range.versusLabel), colour: "--then", values: series.then, isReference: true }]
     : [...lines];
@@ -88,6 +86,14 @@ export function TimeChart({
       ]}
     />
   );
+}
+
+/** Returns the comparison that the chart draws: the usual of each step, or else the earlier period. */
+export function comparisonOf(series: Series, usual: Answer | undefined, measure: string, showsEarlier: boolean) {
+  const rows = new Map(entries(usual).map((row) => [seconds(row["time"]), row]));
+  const standings = series.times.map((time) => readStanding(rows.get(time), measure));
+  const hasUsual = standings.some(Boolean);
+  return { standings, hasUsual, hasEarlier: showsEarlier && !hasUsual && series.then.some((value) => value !== null) };
 }
 
 /** Describes a chart for screen readers. */

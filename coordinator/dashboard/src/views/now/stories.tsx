@@ -64,7 +64,7 @@ export function Stories({ answers, scope, address, navigate }: Props) {
         )}
         <IconButton name="search" label="Find a page" onClick={() => void openSearch(navigate)} />
         {rows.length > 0 && (
-          <Export name="Read now" scope={scope} rows={() => rows.map((row) => savedRow(row, count))} />
+          <Export name="Read now" scope={scope} rows={() => [...rows, ...earlier].map((row) => savedRow(row, count))} />
         )}
       </div>
       <Gap answer={answers["viewed"]} />

@@ -1,7 +1,7 @@
 // Card with the chart of a view, the choice of its measure, and the notes of the site.
 
 import { useMemo, useState } from "preact/hooks";
-import { entries } from "../../answers/answer";
+import { type Entry, entries, seconds } from "../../answers/answer";
 import { mixesCurrencies } from "../../answers/money";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
@@ -10,7 +10,7 @@ import { Gap } from "../../parts/facts";
 import { memo } from "../../parts/memo";
 import { Tabs } from "../../parts/tabs";
 import { NoteList } from "../../parts/charts/notes";
-import { TimeChart } from "../../parts/charts/time-chart";
+import { TimeChart, comparisonOf } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useNotes } from "../../state/notes";
@@ -83,6 +83,20 @@ export const Lines = memo(
     const title = titleFor(measure, scope.audience);
     const [first = 0, last = 0] = [series?.times[0], series?.times.at(-1)];
     const shown = notes.notes.filter(({ time }) => time >= first && time < last + step);
+    /** Returns the steps with the comparison that the chart shows. */
+    function savedRows(): Entry[] {
+      if (!answer || !series) return [];
+      const { standings, hasUsual, hasEarlier } = comparisonOf(series, usual, measure, showsEarlier);
+      return everyStep(answer, { range, step, nowSeconds }).map((row) => {
+        const at = series.times.indexOf(seconds(row["time"]));
+        const { median = null, low = null, high = null } = standings[at] ?? {};
+        return {
+          ...Object.fromEntries(Object.entries(row).filter(([name]) => ["time", measure, IMPORTED_VIEWS].includes(name))),
+          ...(hasUsual && { [`usual.${measure}`]: median, [`low.${measure}`]: low, [`high.${measure}`]: high }),
+          ...(hasEarlier && { [`versus.${measure}`]: series.then[at] ?? null }),
+        };
+      });
+    }
     return (
       <section class="panel" aria-label={`${title} over time`} data-testid="chart">
         <div class="panel-head">
@@ -99,8 +113,7 @@ export const Lines = memo(
           <Export
             name={`${title} over time`}
             scope={{ ...scope, range }}
-            columns={["time", measure, IMPORTED_VIEWS, `versus.${measure}`]}
-            rows={() => (answer ? everyStep(answer, { range, step, nowSeconds }) : [])}
+            rows={savedRows}
           />
         </div>
         <Gap answer={answer} />
