@@ -71,6 +71,7 @@ export function App() {
     address.view === "sites" ? "*" : site,
     described,
     busiest && !address.site ? calendars : [],
+    isSite(site) && sites?.includes(site) === false,
   );
   const kind = zone?.kind ?? "stories";
   const schema = useMemo(

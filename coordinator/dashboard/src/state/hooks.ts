@@ -177,8 +177,11 @@ interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
   refusal?: string;
 }
 
-/** Sets the time zone of a site. Returns undefined until it is known. With a `listed` one, views need not wait. */
-export function useSiteFacts(site: string, schema: Schema | undefined, listed: SiteCalendar[]): SiteFacts | undefined {
+/**
+ * Sets the time zone of a site. Returns undefined until it is known. With a `listed` one, views need not wait. The first
+ * events decide the kind of a site, so a change of `lacksEvents` asks again.
+ */
+export function useSiteFacts(site: string, schema: Schema | undefined, listed: SiteCalendar[], lacksEvents: boolean): SiteFacts | undefined {
   const [sites, setSites] = useState<Record<string, SiteFacts>>({});
   const [turn, setTurn] = useState(0);
   useEffect(() => {
@@ -211,7 +214,7 @@ export function useSiteFacts(site: string, schema: Schema | undefined, listed: S
       }
     }
     return poll((signal) => renew(signal, schema));
-  }, [site, schema, turn]);
+  }, [site, schema, turn, lacksEvents]);
   const facts = own(sites, site);
   if (facts) setSiteZone(facts.timezone || "UTC", facts.weekStart);
   return facts;
