@@ -225,7 +225,7 @@ function View({ address, schema, sites, known, isEmpty, hasZone, refusal, naviga
   if (address.view === "links") return <LinksView {...options} />;
   if (address.view === "dead") return <DeadLinksView {...options} />;
   if (address.view === "authors") return <AuthorsView {...options} />;
-  if (address.view === "compare") return <CompareView site={address.site} />;
+  if (address.view === "compare") return <CompareView key={address.site} site={address.site} />;
   if (address.view === "events") return <EventsView {...options} />;
   if (address.url === "") return <ChooseUrl {...options} />;
   return <UrlView {...options} />;

@@ -1,8 +1,10 @@
 // Comparison of an export with the site's numbers. The coordinator reads the file.
 
+import { own } from "../../data/own";
 import { authorization } from "../../live/token";
 
 const DAY_MS = 86_400_000;
+const SUBJECTS: Record<string, string> = { from: "The first day", to: "The last day", site: "The site" };
 
 export interface Counts {
   ours: number;
@@ -54,6 +56,7 @@ export interface Days {
 
 /** Sends an export, and returns the comparison. Throws an error whose message says what to do. */
 export async function compare(site: string, file: File, { first, last }: Days): Promise<Comparison> {
+  if (last !== "" && last < first) throw new Error("The last day is before the first day. Choose a later one.");
   const parameters = new URLSearchParams({ site });
   if (first !== "") parameters.set("from", first);
   if (last !== "") parameters.set("to", new Date(Date.parse(last) + DAY_MS).toISOString().slice(0, 10));
@@ -63,5 +66,8 @@ export async function compare(site: string, file: File, { first, last }: Days): 
   const { field, message } = (reply ?? {}) as { field?: string | null; message?: string };
   if (field === "from" && first === "")
     throw new Error("This file has no days. Give its first and its last day, and compare again.");
+  // The server's message continues the name of its field.
+  const subject = own(SUBJECTS, field ?? "");
+  if (subject && message?.startsWith("is ")) throw new Error(`${subject} ${message}`);
   throw new Error(message ?? `The server responded with ${response.status}. Try again.`);
 }
