@@ -99,7 +99,7 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
 function ViewLink({ view, address, navigate }: { view: ViewName } & Pick<Props, "address" | "navigate">) {
   return (
     <a
-      {...linkTo(address, { view, linksOf: "" }, navigate)}
+      {...linkTo(address, { view, linksOf: "", kind: "" }, navigate)}
       aria-current={view === address.view ? "page" : undefined}
       aria-keyshortcuts={SHORTCUTS.find(([, target]) => target.view === view)?.[0]}
     >

@@ -38,6 +38,8 @@ export interface Address {
   url: string;
   /** Page whose links the Homepage view shows. Empty for the homepage. */
   linksOf: string;
+  /** Kind whose events of the range the Events view lists. Empty for the events that arrive now. */
+  kind: string;
   /** Name of a range, or two dates. */
   range: string;
   /** Measure of the chart and the tables. Empty for the main one. */
@@ -80,6 +82,7 @@ export function parseAddress(query: string): Address {
     site: (parameters.get("site") ?? "").toLowerCase(),
     url: parameters.get("url") ?? "",
     linksOf: parameters.get("of") ?? "",
+    kind: parameters.get("kind") ?? "",
     range: isRange(range) ? range : DEFAULT_RANGE,
     measure: parameters.get("measure") ?? "",
     audience: parameters.get("audience") === "bots" ? "bots" : "people",
@@ -104,6 +107,7 @@ export function formatAddress(address: Address): string {
   put("view", address.view, "now");
   if (address.view === "url") put("url", address.url);
   if (address.view === "links") put("of", address.linksOf);
+  if (address.view === "events") put("kind", address.kind);
   put("range", address.range, DEFAULT_RANGE);
   if (address.view === "traffic") put("versus", address.versus);
   put("measure", address.measure);

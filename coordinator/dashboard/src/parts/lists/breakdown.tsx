@@ -17,6 +17,7 @@ import { Export, SaveAll, moreRows } from "../../export/export";
 import { Estimated, Gap } from "../facts";
 import { exact, fixedShare } from "../../text/format";
 import { measureFormat, measureTitle } from "../../text/measures";
+import type { linkTo } from "../link";
 import { memo } from "../memo";
 import { useArrowKeys } from "./arrow-keys";
 import { useOrder } from "./order";
@@ -49,6 +50,8 @@ interface Props {
   navigate: Navigate;
   /** Heading of a list whose rows are no filters. It has no tabs. */
   heading?: string;
+  /** Returns the link of a row in such a list. */
+  link?: (value: string) => ReturnType<typeof linkTo>;
   /** Text in place of an empty list. */
   empty?: string;
   /** Map beside the list. */
@@ -153,7 +156,11 @@ export const Breakdown = memo((props: Props) => {
           );
           return (
             <li key={value} class={isRemainder(entry) ? "muted" : undefined}>
-              {value === OTHER || heading ? (
+              {value !== OTHER && props.link ? (
+                <a class="entry" title={`Show the events: ${label}`} {...props.link(value)}>
+                  {content}
+                </a>
+              ) : value === OTHER || heading ? (
                 <div class="entry" title={value === OTHER ? "Values beyond the limit of the cluster" : label}>
                   {content}
                 </div>

@@ -10,6 +10,9 @@ import { readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
 import { Field } from "../../parts/field";
 import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
+import { linkTo } from "../../parts/link";
+import { useToday } from "../../state/hooks";
+import { rangeOf } from "../../state/ranges";
 import { dateAfter, siteFormat } from "../../state/zone";
 import { type EventField, EventFields, sentFields } from "./fields";
 import { type EventsRequest, MAX_EVENTS, useEvents } from "./follow";
@@ -30,21 +33,27 @@ interface Fields {
 
 const NO_FIELDS: Fields = { url: "", kind: "", visitor: "", day: "" };
 
-export function EventsView({ address, schema, onConnection }: ViewProps) {
+export function EventsView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, where } = address;
-  const [fields, setFields] = useState(NO_FIELDS);
+  const [fields, setFields] = useState({ ...NO_FIELDS, kind: address.kind });
   /** Texts of the fields before they are applied. Each arriving event renders the form again. */
-  const [typed, setTyped] = useState(NO_FIELDS);
-  const [opened, setOpened] = useState("");
+  const [typed, setTyped] = useState(fields);
+  const [opened, setOpened] = useState<{ event: StoredEvent; request: EventsRequest }>();
+  const today = useToday();
+  const range = address.kind !== "" && fields.day === "" ? rangeOf(address.range, today) : undefined;
+  const isLive = !range && fields.day === "";
   const request = useMemo((): EventsRequest => {
     const filters = filtersOf(where).map(({ rowsOf: _, ...filter }) => filter);
     if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
     if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
     const day = fields.day !== "" && { from: fields.day, to: dateAfter(fields.day, 1), limit: MAX_EVENTS };
-    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS, ...day };
-  }, [site, where, fields]);
+    const period = range ? { from: range.from, to: range.to, limit: MAX_EVENTS } : day;
+    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS, ...period };
+  }, [site, where, fields, range?.name]);
   const { events, leftOut, missing, error, connection } = useEvents(request);
   useConnectionReport(connection, onConnection);
+  // Arrivals must not push the opened event out of the list: its dialog may have typed text.
+  const kept = opened?.request === request && !events?.some(({ id }) => id === opened.event.id) ? [opened.event] : [];
   const scope = useScope({ ...address, range: "24h" }, schema);
   const told = useLive(readerQueries(scope));
   const type = (name: keyof Fields, value: string) => setTyped((typed) => ({ ...typed, [name]: value }));
@@ -57,8 +66,13 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
       <div class="url-head">
         <h1>Events</h1>
         <span class="muted">
-          {fields.day === "" ? "as they arrive, and the newest of the last hour" : `the last ${MAX_EVENTS} of the day`}
+          {isLive ? "as they arrive, and the newest of the last hour" : `the last ${MAX_EVENTS} of ${range?.words ?? "the day"}`}
         </span>
+        {range && (
+          <a class="small-button" {...linkTo(address, { kind: "" }, navigate)}>
+            Show them as they arrive
+          </a>
+        )}
       </div>
       <Problems notice={readerNotice(scope, told.answers)} reported={{}} />
       <form class="fields" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
@@ -96,20 +110,20 @@ export function EventsView({ address, schema, onConnection }: ViewProps) {
       {error === undefined && (
         <section class="panel" aria-label="Events">
           {events === undefined && <p role="status">Loading …</p>}
-          {events?.length === 0 && fields.day !== "" && <p role="status">No stored event of this day matches.</p>}
-          {events?.length === 0 && fields.day === "" && (
+          {events?.length === 0 && !isLive && <p role="status">No stored event of this {range ? "time range" : "day"} matches.</p>}
+          {events?.length === 0 && isLive && (
             <p role="status" class="waiting">
               No event of the last hour matches. The next one appears here.
             </p>
           )}
           <ol class="events">
-            {events?.map((event) => (
+            {[...(events ?? []), ...kept].map((event) => (
               <EventEntry
                 key={event.id}
                 stored={event}
                 withSite={site === "*"}
-                isOpened={opened === event.id}
-                onToggle={() => setOpened(opened === event.id ? "" : event.id)}
+                isOpened={opened?.event.id === event.id}
+                onToggle={() => setOpened(opened?.event.id === event.id ? undefined : { event, request })}
                 onVisitor={(visitor) => set("visitor", visitor)}
               />
             ))}

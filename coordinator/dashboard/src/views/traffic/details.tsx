@@ -2,6 +2,7 @@
 
 import { useEffect, useRef } from "preact/hooks";
 import type { Answers, Queries } from "../../live";
+import { linkTo } from "../../parts/link";
 import { Breakdown } from "../../parts/lists/breakdown";
 import type { ViewProps } from "../../parts/problems";
 import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
@@ -83,6 +84,7 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
           panel={KINDS}
           heading={OWN_EVENTS.title}
           empty="No events beyond views in this time range. Your pages can send their own, such as add_to_cart."
+          link={(kind) => linkTo(address, { view: "events", kind, where: scope.where }, navigate)}
           scope={events}
           dimension={KINDS.dimension}
           answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isDerivedKind(String(kind))) }}
