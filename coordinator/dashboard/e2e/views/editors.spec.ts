@@ -36,6 +36,7 @@ test.beforeAll(async () => {
       visitor: "bot",
       kind: "http_request",
       dimensions: { device: "bot", browser: "Googlebot", request: "search engine" },
+      values: { bytes: 512 },
     },
     { site: "other.example", url: "/elsewhere", visitor: "a" },
     ...Array.from({ length: MANY }, (_, n) => ({ site: "many.example", url: `/story,${n}`, visitor: "a" })),

@@ -11,6 +11,7 @@ import { EVENTS, countQuery } from "../queries";
 import { UNLISTED } from "../queries/panels";
 import { useScope } from "../queries/scope";
 import { OPERATORS, toggleFilter } from "../state/address";
+import { useLogNames } from "../state/logs";
 import { isAdHoc } from "../state/schema";
 import { useAdHocDimensions } from "../state/sites";
 import { OTHER, dimensionTitle, typedUrl, valueName } from "../text/names";
@@ -42,6 +43,7 @@ export function FilterForm({
   );
   const dimensions = [...new Set([...(scope.isPage ? [] : ["url"]), ...known, ...adHoc])];
   const [dimension, setDimension] = useState(dimensions[0] ?? "url");
+  const [offered, loadLogs] = useLogNames(scope, dimensions, dimension);
   const [operator, setOperator] = useState("");
   const [suggested, setSuggested] = useState<ReadonlyMap<string, string[]>>(new Map());
   const values = suggested.get(dimension) ?? [];
@@ -82,10 +84,13 @@ export function FilterForm({
       <Select
         id="filter-dimension"
         label="Filter by"
-        options={dimensions.map((name) => [name, dimensionTitle(name)])}
+        options={offered.map((name) => [name, dimensionTitle(name)])}
         value={dimension}
         onChoose={setDimension}
-        onOpen={loadAdHoc}
+        onOpen={() => {
+loadAdHoc();
+loadLogs();
+}}
       />
       <Select
         id="filter-operator"

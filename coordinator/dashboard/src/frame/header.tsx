@@ -10,6 +10,7 @@ import type { Address, ViewName } from "../state/address";
 import { NARROW, type Navigate, type Theme, useMedia } from "../state/hooks";
 import { readerFilters } from "../state/readers";
 import type { Schema } from "../state/schema";
+import { useIsOperator } from "../state/settings";
 import { useSharedLink } from "../state/shared-link";
 import { duration } from "../text/format";
 import { pageOf } from "../text/names";
@@ -44,6 +45,7 @@ interface Props {
 export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, schema }: Props) {
   const { view } = address;
   const link = useSharedLink();
+  const isOperator = useIsOperator();
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
   const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksAuthors);
   const offered = useful.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
@@ -68,11 +70,11 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           {tabs.map(viewLink)}
           {!link && (
             <Menu id="tools" summary="More" isCurrent={[...others, ...FOR_OPERATORS].includes(view)}>
-              <span class="menu-heading">For editors</span>
+              {isOperator && <span class="menu-heading">For editors</span>}
               {others.map(viewLink)}
               <OwnVisits home={pageOf(site, "/")} />
-              <span class="menu-heading menu-group">For operators</span>
-              {FOR_OPERATORS.map(viewLink)}
+              {isOperator && <span class="menu-heading menu-group">For operators</span>}
+              {FOR_OPERATORS.filter((name) => isOperator || name === "settings").map(viewLink)}
             </Menu>
           )}
         </nav>

@@ -63,6 +63,15 @@ export function useIsEditor(site: string): boolean {
   return includesSite(useContext(Installation)?.editorOf, site) || isOpen;
 }
 
+/** Returns true for owners, and for tokens, whose scopes the page does not know. False for editors and viewers. */
+export function useIsOperator(): boolean {
+  const session = useSession();
+  const settings = useContext(Installation);
+  if (session?.state !== "signed_in") return session?.state === "open";
+  const isToken = session.method === "token" && typeof settings?.email !== "string";
+  return isToken || (settings?.ownerOf.length ?? 0) > 0;
+}
+
 /** Returns true if the person owns a site, or with `*` the installation. */
 export function useIsOwner(site: string): boolean {
   return includesSite(useContext(Installation)?.ownerOf, site);

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { ifComparable } from "../../answers/completeness";
+import { useLogNames } from "../../state/logs";
 import { useAdHocDimensions } from "../../state/sites";
 import { Trend } from "../trend";
 import { own } from "../../data/own";
@@ -246,7 +247,8 @@ export function hasMap({ dimensions }: PanelChoice, scope: Scope): boolean {
 /** Title of the panel, which is also the choice of its dimension. */
 function Choice({ panel, value, scope, navigate }: Pick<Props, "panel" | "scope" | "navigate"> & { value: string }) {
   const [adHoc, loadAdHoc] = useAdHocDimensions(scope.site);
-  const names = [...new Set([...panel.dimensions, ...adHoc])];
+  const [offered, loadLogs] = useLogNames(scope, panel.dimensions, value);
+  const names = [...new Set([...offered, ...adHoc])];
   if (hasMap(panel, scope)) names.splice(1, 0, MAP);
   const titles = names.map((name) => titleOf(name, scope));
   const room = TAB_LETTERS[panel.name === "sources" ? "sources" : "other"];
@@ -256,7 +258,10 @@ function Choice({ panel, value, scope, navigate }: Pick<Props, "panel" | "scope"
       buttons={titles.filter((_, at) => at === 0 || titles.slice(0, at + 1).join("").length <= room).length}
       value={value}
       onChoose={(name) => navigate(withPanel(panel.name, name))}
-      onOpen={loadAdHoc}
+      onOpen={() => {
+loadAdHoc();
+loadLogs();
+}}
     />
   );
 }

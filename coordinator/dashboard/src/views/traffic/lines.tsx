@@ -13,6 +13,7 @@ import { NoteList } from "../../parts/charts/notes";
 import { TimeChart, comparisonOf } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
+import { useLogNames } from "../../state/logs";
 import { useNotes } from "../../state/notes";
 import { type Granularity, type Range, STEP_SECONDS, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { IMPORTED_VIEWS, isAdditive, offeredMeasuresOf } from "../../state/schema";
@@ -176,9 +177,11 @@ function Measures({ scope, navigate }: { scope: Scope; navigate: Navigate }) {
   const { schema, measure, audience } = scope;
   const count = countOf(scope);
   const all = audience === "bots" ? [count] : [...new Set([count, ...offeredMeasuresOf(schema), measure])];
+  const [offered, loadLogs] = useLogNames(scope, all, measure);
   return (
     <Tabs
-      options={all.map((name) => [name, titleFor(name, audience)])}
+      onOpen={offered.length < all.length ? loadLogs : undefined}
+      options={offered.map((name) => [name, titleFor(name, audience)])}
       buttons={2}
       value={measure}
       onChoose={(name) => navigate({ measure: name === count ? "" : name })}
