@@ -150,7 +150,11 @@ export function App() {
                 onClose={() => setFiltering(false)}
               />
             )}
-            <FilterChips where={where} onToggle={(dimension, value) => setFilters(toggleFilter(address.where, dimension, value))} onClear={() => setFilters({})} />
+            <FilterChips
+              where={where}
+              onToggle={(dimension, value) => setFilters(toggleFilter(address.where, dimension, value))}
+              onClear={() => setFilters({})}
+            />
             <LeaveOut address={{ ...address, site }} />
           </div>
         )}

@@ -68,7 +68,10 @@ export function DatesDialog({ range, onClose, onRange }: Props) {
       <form onSubmit={choose}>
         {date("from", "From", fromDate, fromTime)}
         {date("to", "To, including this day", toDate, toTime)}
-        <p class="muted">The times are optional, and in {zoneTitle()}. They are rounded to five minutes, or to whole days if the range is longer than 14 days.</p>
+        <p class="muted">
+          The times are optional, and in {zoneTitle()}. They are rounded to five minutes, or to whole days if the range
+          is longer than 14 days.
+        </p>
         <p class="form-error" role="alert">
           {error}
         </p>

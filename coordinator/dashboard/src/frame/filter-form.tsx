@@ -88,9 +88,9 @@ export function FilterForm({
         value={dimension}
         onChoose={setDimension}
         onOpen={() => {
-loadAdHoc();
-loadLogs();
-}}
+          loadAdHoc();
+          loadLogs();
+        }}
       />
       <Select
         id="filter-operator"

@@ -181,7 +181,12 @@ interface SiteFacts extends Pick<SiteCalendar, "timezone" | "weekStart"> {
  * Sets the time zone of a site. Returns undefined until it is known. With a `listed` one, views need not wait. The first
  * events decide the kind of a site, so a change of `lacksEvents` asks again.
  */
-export function useSiteFacts(site: string, schema: Schema | undefined, listed: SiteCalendar[], lacksEvents: boolean): SiteFacts | undefined {
+export function useSiteFacts(
+  site: string,
+  schema: Schema | undefined,
+  listed: SiteCalendar[],
+  lacksEvents: boolean,
+): SiteFacts | undefined {
   const [sites, setSites] = useState<Record<string, SiteFacts>>({});
   const [turn, setTurn] = useState(0);
   useEffect(() => {

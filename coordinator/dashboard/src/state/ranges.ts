@@ -116,9 +116,11 @@ export function isRange(name: string): boolean {
 /** Returns the reason why chosen dates cannot be counted, with the remedy. */
 export function rangeProblem(name: string, now: number): string | undefined {
   const [, first, from] = CHOSEN.exec(name) ?? [];
-  if (first !== undefined && first < "2000") return "The start is before the year 2000. Write the year with four digits.";
+  if (first !== undefined && first < "2000")
+    return "The start is before the year 2000. Write the year with four digits.";
   if (!isRange(name)) return "The end is not after the start. Choose a later end.";
-  if (first !== undefined && momentOf(first, timeOf(from)) > now) return "The start is in the future. Choose an earlier one.";
+  if (first !== undefined && momentOf(first, timeOf(from)) > now)
+    return "The start is in the future. Choose an earlier one.";
   return undefined;
 }
 

@@ -259,9 +259,9 @@ function Choice({ panel, value, scope, navigate }: Pick<Props, "panel" | "scope"
       value={value}
       onChoose={(name) => navigate(withPanel(panel.name, name))}
       onOpen={() => {
-loadAdHoc();
-loadLogs();
-}}
+        loadAdHoc();
+        loadLogs();
+      }}
     />
   );
 }

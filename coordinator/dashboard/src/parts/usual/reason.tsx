@@ -39,9 +39,9 @@ export function Reason({ answer, navigate }: { answer: Answer | undefined; navig
           type="button"
           title="Show only these"
           onClick={() => {
-focusFilters();
-navigate(({ where }) => ({ where: { ...where, ...filters } }));
-}}
+            focusFilters();
+            navigate(({ where }) => ({ where: { ...where, ...filters } }));
+          }}
         >
           {marked(reason)}.
         </button>

@@ -66,7 +66,9 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
       <div class="url-head">
         <h1>Events</h1>
         <span class="muted">
-          {isLive ? "as they arrive, and the newest of the last hour" : `the last ${MAX_EVENTS} of ${range?.words ?? "the day"}`}
+          {isLive
+            ? "as they arrive, and the newest of the last hour"
+            : `the last ${MAX_EVENTS} of ${range?.words ?? "the day"}`}
         </span>
         {range && (
           <a class="small-button" {...linkTo(address, { kind: "" }, navigate)}>
@@ -110,7 +112,9 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
       {error === undefined && (
         <section class="panel" aria-label="Events">
           {events === undefined && <p role="status">Loading …</p>}
-          {events?.length === 0 && !isLive && <p role="status">No stored event of this {range ? "time range" : "day"} matches.</p>}
+          {events?.length === 0 && !isLive && (
+            <p role="status">No stored event of this {range ? "time range" : "day"} matches.</p>
+          )}
           {events?.length === 0 && isLive && (
             <p role="status" class="waiting">
               No event of the last hour matches. The next one appears here.

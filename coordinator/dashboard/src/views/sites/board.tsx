@@ -52,7 +52,7 @@ export function BoardView(props: ViewProps) {
   const screen = useScreen(props, { scope }, queriesOf(scope, date));
   useLeaving(() => navigate({ view: "now" }));
   const now = useNow();
-  const { active, minutes, pages, activePages, sources, day } = screen.answers;
+  const { active, minutes, pages, activePages, sources, day, siteDay } = screen.answers;
   const count = countOf(scope);
   const title = measureTitle(count);
   const reading = readingMeasure(schema);
@@ -104,7 +104,7 @@ export function BoardView(props: ViewProps) {
       </section>
       <DayPanel
         day={day}
-        siteDay={answers["siteDay"]}
+        siteDay={siteDay}
         scope={scope}
         date={date}
         size={{

@@ -92,7 +92,9 @@ export const Lines = memo(
         const at = series.times.indexOf(seconds(row["time"]));
         const { median = null, low = null, high = null } = standings[at] ?? {};
         return {
-          ...Object.fromEntries(Object.entries(row).filter(([name]) => ["time", measure, IMPORTED_VIEWS].includes(name))),
+          ...Object.fromEntries(
+            Object.entries(row).filter(([name]) => ["time", measure, IMPORTED_VIEWS].includes(name)),
+          ),
           ...(hasUsual && { [`usual.${measure}`]: median, [`low.${measure}`]: low, [`high.${measure}`]: high }),
           ...(hasEarlier && { [`versus.${measure}`]: series.then[at] ?? null }),
         };
@@ -111,11 +113,7 @@ export const Lines = memo(
               Add note
             </button>
           )}
-          <Export
-            name={`${title} over time`}
-            scope={{ ...scope, range }}
-            rows={savedRows}
-          />
+          <Export name={`${title} over time`} scope={{ ...scope, range }} rows={savedRows} />
         </div>
         <Gap answer={answer} />
         {isMixed && <p class="nothing">The line has a gap for each step with several currencies.</p>}

@@ -77,7 +77,8 @@ export function foundPages(
   const titled = byPage(headlines);
   const rows = [
     ...entries(allUrls).filter(
-      (row) => isFound(text(row, "url"), scope, search) || words.every((word) => folded(text(row, TITLE)).includes(word)),
+      (row) =>
+        isFound(text(row, "url"), scope, search) || words.every((word) => folded(text(row, TITLE)).includes(word)),
     ),
     ...entries(byAddress),
     ...entries(byHeadline).filter((row) => titled.has(keyOf(row))),

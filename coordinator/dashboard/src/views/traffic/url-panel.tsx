@@ -69,8 +69,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   useEffect(() => {
     if (first) navigate({ ...pageAddress(first), ...(link && { search: "", all: false }) });
   }, [first !== undefined]);
-  const type = (typed: string) =>
-    navigate({ all: true, search: typed }, all ? "replace" : "push");
+  const type = (typed: string) => navigate({ all: true, search: typed }, all ? "replace" : "push");
   function enter(typed: string) {
     const link = linkOf(typed, sites);
     if (link && link.site !== scope.site && sites.includes(link.site))
@@ -93,7 +92,12 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
             onChoose={(name) => navigate(withOrder(name))}
           />
         )}
-        <SearchField text={all ? search : ""} isSettled={answers["totals"] !== undefined} onText={type} onEnter={enter} />
+        <SearchField
+          text={all ? search : ""}
+          isSettled={answers["totals"] !== undefined}
+          onText={type}
+          onEnter={enter}
+        />
         <button
           type="button"
           class="small-button"

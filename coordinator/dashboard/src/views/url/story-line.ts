@@ -10,7 +10,8 @@ import { hidesMinutes } from "../../queries/few-readers";
 /** The age is not known before the answers, so a day is asked for in both steps. */
 export function storyLineQueries(scope: Scope): Queries {
   const { range, measure, schema } = scope;
-  if (schema.lacksStories || hidesMinutes(scope.where) || range.granularity !== "1h" || lengthInDays(range) > 1) return {};
+  if (schema.lacksStories || hidesMinutes(scope.where) || range.granularity !== "1h" || lengthInDays(range) > 1)
+    return {};
   return { fineSeries: { ...countQuery(scope), measures: [measure], granularity: "5m", isOptional: true } };
 }
 
