@@ -122,9 +122,10 @@ test("a row of Own events leads to the events of the range", async ({ page }) =>
   const site = "cart.example";
   const added = { site, url: "/lamp", kind: "add_to_cart", time: Date.now() - 3 * 3_600_000 };
   await cluster.send([{ site, url: "/lamp" }, added]);
-  await open(page, "view=traffic&panel.visits=events", site);
+  await open(page, "range=1y&panel.visits=events", site);
   await page.getByRole("link", { name: "add_to_cart" }).click();
   await expect(page.getByTestId("event")).toHaveText([/add_to_cart/]);
+  await expect(page.getByTestId(/^(error|partial)$/)).toHaveCount(0);
   await link(page, "Show them as they arrive").click();
   await expect(page.getByText("No event of the last hour matches")).toBeVisible();
 });

@@ -11,7 +11,7 @@ import { EVENTS, countQuery } from "../queries";
 import { UNLISTED } from "../queries/panels";
 import { useScope } from "../queries/scope";
 import { OPERATORS, toggleFilter } from "../state/address";
-import { useLogNames } from "../state/logs";
+import { useLogNames } from "../parts/log-names";
 import { isAdHoc } from "../state/schema";
 import { useAdHocDimensions } from "../state/sites";
 import { OTHER, dimensionTitle, typedUrl, valueName } from "../text/names";

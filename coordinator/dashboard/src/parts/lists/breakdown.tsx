@@ -2,7 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { ifComparable } from "../../answers/completeness";
-import { useLogNames } from "../../state/logs";
+import { useLogNames } from "../log-names";
 import { useAdHocDimensions } from "../../state/sites";
 import { Trend } from "../trend";
 import { own } from "../../data/own";

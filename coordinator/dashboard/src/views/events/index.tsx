@@ -12,7 +12,7 @@ import { Field } from "../../parts/field";
 import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { linkTo } from "../../parts/link";
 import { useToday } from "../../state/hooks";
-import { rangeOf } from "../../state/ranges";
+import { during, rangeOf } from "../../state/ranges";
 import { dateAfter, siteFormat } from "../../state/zone";
 import { type EventField, EventFields, sentFields } from "./fields";
 import { type EventsRequest, MAX_EVENTS, useEvents } from "./follow";
@@ -21,6 +21,7 @@ import { LeaveOutOrder } from "./leave-out";
 /** Events that the stream begins with. */
 const FIRST_EVENTS = 100;
 const TIME = { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 } as const;
+const DAY_AND_TIME = { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" } as const;
 const MOMENT = { ...TIME, day: "numeric", month: "short", year: "numeric" } as const;
 
 interface Fields {
@@ -68,7 +69,7 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
         <span class="muted">
           {isLive
             ? "as they arrive, and the newest of the last hour"
-            : `the last ${MAX_EVENTS} of ${range?.words ?? "the day"}`}
+            : `the last ${MAX_EVENTS} ${range ? during(range) : "of the day"}`}
         </span>
         {range && (
           <a class="small-button" {...linkTo(address, { kind: "" }, navigate)}>
@@ -126,6 +127,7 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
                 key={event.id}
                 stored={event}
                 withSite={site === "*"}
+                withDay={range !== undefined}
                 isOpened={opened?.event.id === event.id}
                 onToggle={() => setOpened(opened?.event.id === event.id ? undefined : { event, request })}
                 onVisitor={(visitor) => set("visitor", visitor)}
@@ -141,12 +143,13 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
 interface EntryProps {
   stored: StoredEvent;
   withSite: boolean;
+  withDay: boolean;
   isOpened: boolean;
   onToggle: () => void;
   onVisitor: (visitor: string) => void;
 }
 
-function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryProps) {
+function EventEntry({ stored, withSite, withDay, isOpened, onToggle, onVisitor }: EntryProps) {
   const { event, id } = stored;
   if (!event) return null;
   const visitor = event.visitorHash === 0n ? "" : event.visitorHash.toString(16).padStart(16, "0");
@@ -161,7 +164,7 @@ function EventEntry({ stored, withSite, isOpened, onToggle, onVisitor }: EntryPr
         onClick={onToggle}
       >
         <time dateTime={new Date(Number(event.timeMs)).toISOString()}>
-          {siteFormat(TIME).format(Number(event.timeMs))}
+          {siteFormat(withDay ? DAY_AND_TIME : TIME).format(Number(event.timeMs))}
         </time>
         <span class="event-kind">
           <bdi>{event.kind}</bdi>

@@ -30,7 +30,8 @@ const SIDE_DIMENSIONS = [
   "referrer",
 ];
 /** A reason arrives late, and takes its room from the chart. */
-const DAY_CHART = { alone: { height: 160 }, belowReason: { height: 100 }, onPhone: { height: 80 } };
+const DAY_CHART = { alone: { height: 160 }, belowReason: { height: 100 } };
+const PHONE_DAY_CHART = { alone: { height: 110 }, belowReason: { height: 64 } };
 
 function sidePanel(schema: Schema, { panels }: Pick<Scope, "panels">) {
   return choosePanel(
@@ -57,7 +58,7 @@ export function NowView(props: ViewProps) {
   });
   const { answers, settings } = screen;
   const hasReason = readReason(answers["why"]) !== undefined;
-  const size = DAY_CHART[useMedia(NARROW) ? "onPhone" : hasReason ? "belowReason" : "alone"];
+  const size = (useMedia(NARROW) ? PHONE_DAY_CHART : DAY_CHART)[hasReason ? "belowReason" : "alone"];
   return (
     <div class={screen.class} data-testid="now-view">
       <h1 class="hidden">{site === "*" ? "All sites" : site}, now</h1>

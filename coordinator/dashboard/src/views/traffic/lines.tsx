@@ -13,7 +13,7 @@ import { NoteList } from "../../parts/charts/notes";
 import { TimeChart, comparisonOf } from "../../parts/charts/time-chart";
 import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
-import { useLogNames } from "../../state/logs";
+import { useLogNames } from "../../parts/log-names";
 import { useNotes } from "../../state/notes";
 import { type Granularity, type Range, STEP_SECONDS, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
 import { IMPORTED_VIEWS, isAdditive, offeredMeasuresOf } from "../../state/schema";
