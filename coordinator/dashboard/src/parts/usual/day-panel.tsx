@@ -10,7 +10,6 @@ import type { Elapsed } from "../charts/chart";
 import { counted } from "../../text/format";
 import { measureTitle } from "../../text/measures";
 import { dimensionTitle } from "../../text/names";
-import { parseCondition } from "../../state/address";
 import { useNow } from "../../state/hooks";
 import { STEP_SECONDS } from "../../state/ranges";
 import { dateAfter, inputOf, siteFormat, startOfDay } from "../../state/zone";
@@ -32,11 +31,15 @@ export function dayQueries(scope: Scope, date: string): Queries {
   return queries;
 }
 
-/** Returns the subject of a sentence about the filters: "This page", "This country". */
-function filtersSubject(where: Scope["where"]): string {
+/** Dimensions that a reason names. */
+const CULPRITS = ["url", "visit_source", "source", "country", "device"];
+
+/** Returns the cause of a missing usual on a site that has one. */
+function newnessOf(where: Scope["where"]): string {
   const [dimension = "", ...others] = Object.keys(where);
-  const isOne = others.length === 0 && where[dimension]?.length === 1 && parseCondition(dimension).operator === "";
-  return `This ${isOne ? dimensionTitle(dimension).toLowerCase() : "selection"}`;
+  return others.length === 0 && where[dimension]?.length === 1 && CULPRITS.includes(dimension)
+    ? `This ${dimensionTitle(dimension).toLowerCase()} is new`
+    : "The first views with these filters are recent";
 }
 
 interface Props extends Pick<Plot, "size"> {
@@ -83,7 +86,7 @@ export const DayPanel = memo(({ day, siteDay, scope, date, size, children }: Pro
             ? `There is no usual yet. Too little was counted on earlier ${weekday}s.`
             : figure(siteDay, `usual.${count}`) === null
               ? `There is no usual yet. It takes 3 earlier ${weekday}s that were counted in full, and ${thereAre(samples)}.`
-              : `${filtersSubject(scope.where)} is new. It gets a usual after 3 ${weekday}s.`}
+              : `${newnessOf(scope.where)}. There is no usual yet, because it takes 3 earlier ${weekday}s.`}
         </p>
       )}
     </UsualPanel>
