@@ -1,7 +1,7 @@
 // Refusals: errors of the server that a repetition does not change.
 
 import { Code, ConnectError } from "@connectrpc/connect";
-import { IS_SHARED_PAGE } from "./token";
+import { IS_SHARED_PAGE, notifyUnauthenticated } from "./token";
 
 const PERMANENT = [Code.InvalidArgument, Code.Unimplemented];
 
@@ -17,9 +17,16 @@ const NO_ACCESS = new Map([
 ]);
 
 /** Returns the text for a permission that the server has denied. */
-export function denialOf({ cause, message }: { cause?: string | null; message: string }): string {
+function denialOf({ cause, message }: { cause?: string | null; message: string }): string {
   const subject = NO_ACCESS.get(cause ?? "");
   return subject === undefined ? message : `You have no access to ${subject}. Ask the person who looks after Tidemark.`;
+}
+
+/** Returns the text for an error over HTTP. If the session has ended, the page also turns to the sign-in. */
+export function httpRefusalOf(status: number, error: { cause?: string | null; message: string }): string {
+  if (status !== 401) return denialOf(error);
+  notifyUnauthenticated();
+  return "your session has ended: sign in again";
 }
 
 /** Returns the text of a refusal, or undefined for any other error. */

@@ -1,8 +1,8 @@
 // Requests for the records of owners, and their types.
 
-import { denialOf } from "./refusal";
+import { httpRefusalOf } from "./refusal";
 import type { Filter } from "./request";
-import { authorization, notifyUnauthenticated } from "./token";
+import { authorization } from "./token";
 
 export type Role = "viewer" | "editor" | "owner";
 
@@ -80,7 +80,7 @@ type Move = Partial<Record<"page" | "host", { from: string; to: string }>>;
 interface NewRecords {
   sites: { site: string; timezone: string; origins: string[] };
   removals: { site: string; confirmation: string };
-  people: { id?: string; name: string; role: Role; sites: string[] };
+  people: { id?: string; name: string; role: Role; sites: string[]; link?: false };
   tokens: { site: string; name: string };
   mails: { site: string; interval: string; to: string[] };
   corrections: { site: string; reason: string } & (Selection | Move);
@@ -120,10 +120,10 @@ async function request<Reply>(method: string, path: string, body: BodyInit | nul
   const response = await fetch(`v1/${path}`, options).catch(() => undefined);
   const reply = await response?.json().catch(() => undefined);
   if (response?.ok && (reply || response.status === 204)) return reply as Reply;
-  if (response?.status === 401) notifyUnauthenticated();
   const fallback =
     response?.status === 413 ? "the file is too large: split it" : "the server does not answer: try again";
-  throw new SettingsError(reply?.message ? denialOf(reply) : fallback, response?.status, reply?.field);
+  const message = response && reply?.message ? httpRefusalOf(response.status, reply) : fallback;
+  throw new SettingsError(message, response?.status, reply?.field);
 }
 
 /** Without a site, the reply has only the caller's rights and the sites. */

@@ -3,7 +3,7 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { useEffect, useState } from "preact/hooks";
 import { keepOpen } from "../../live/keep-open";
-import { denialOf } from "../../live/refusal";
+import { httpRefusalOf } from "../../live/refusal";
 import { authorization } from "../../live/token";
 
 export interface Finding {
@@ -84,7 +84,7 @@ async function* reports(request: CheckRequest, signal: AbortSignal): AsyncIterab
   const response = await fetch(`v1/check/follow?${new URLSearchParams(request)}`, { headers: authorization(), signal });
   if (!response.ok || !response.body) {
     const error = (await response.json()) as { field: string | null; message: string; cause?: string };
-    const reason = error.field === null ? denialOf(error) : `${error.field}: ${error.message}`;
+    const reason = error.field === null ? httpRefusalOf(response.status, error) : `${error.field}: ${error.message}`;
     const isTemporary = response.status >= 500 || response.status === 429;
     throw new ConnectError(reason, isTemporary ? Code.ResourceExhausted : Code.InvalidArgument);
   }
