@@ -4,44 +4,50 @@ import { useEffect, useState } from "preact/hooks";
 import { entries, text } from "../../answers/answer";
 import { client } from "../../live";
 import { answerOf } from "../../live/change";
+import { doubtValue } from "../../parts/changes/doubts";
+import { ChangeForm, MAX_CHARACTERS, fieldList, fieldText } from "../../parts/changes/form";
 import { Field } from "../../parts/field";
 import type { Filters } from "../../state/address";
 import { dateAfter, dateOf } from "../../state/zone";
+import { parseWebAddress } from "../../views/setup/lines";
 import type { NewLink } from "./requests";
 
 const DEFAULT_DAYS = 30;
-const MAX_CHARACTERS = 120;
 const MAX_SUGGESTIONS = 500;
 const PARTS = { "": "The whole site", author: "One author", section: "One section" };
 
 interface Props {
   site: string;
   where: Filters;
-  isBusy: boolean;
-  onSubmit: (link: NewLink) => void;
+  onSubmit: (link: NewLink) => Promise<void>;
 }
 
-export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
+export function LinkForm({ site, where, onSubmit }: Props) {
   const today = dateOf(Date.now() / 1_000);
   const [dimension, setDimension] = useState(["author", "section"].find((name) => where[name]?.length) ?? "");
   const suggestions = useRecentValues(site, dimension);
 
-  function submit(event: Event): void {
-    event.preventDefault();
-    const fields = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement));
-    const { name, value, lastDay, websites } = fields as Record<"name" | "value" | "lastDay" | "websites", string>;
-    const origins = (websites.match(/[^\s,]+/g) ?? []).map((website) =>
-      website.includes("://") ? website : `https://${website}`,
-    );
-    onSubmit({ name, expires: dateAfter(lastDay, 1), origins, ...(dimension !== "" && { [dimension]: value }) });
+  async function findDoubts(fields: FormData) {
+    return dimension === ""
+      ? []
+      : doubtValue(site, { field: dimension, typed: fieldText(fields, dimension) }, dimension);
+  }
+
+  function submit(fields: FormData): Promise<void> {
+    return onSubmit({
+      name: fieldText(fields, "name"),
+      expires: dateAfter(fieldText(fields, "expires"), 1),
+      origins: fieldList(fields, "origins").map((website) => parseWebAddress(website)?.origin ?? website),
+      ...(dimension !== "" && { [dimension]: fieldText(fields, dimension) }),
+    });
   }
 
   return (
-    <form onSubmit={submit}>
+    <ChangeForm action="Make link" findDoubts={findDoubts} onSubmit={submit}>
       <Field label="Name" name="name" required maxLength={MAX_CHARACTERS} placeholder="Who is it for?" />
       <Field
         label="Last day"
-        name="lastDay"
+        name="expires"
         type="date"
         required
         min={today}
@@ -59,7 +65,7 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
         <Field
           key={dimension}
           label={dimension === "author" ? "Author" : "Section"}
-          name="value"
+          name={dimension}
           required
           maxLength={MAX_CHARACTERS}
           list="sharing-values"
@@ -71,13 +77,8 @@ export function LinkForm({ site, where, isBusy, onSubmit }: Props) {
           <option key={suggestion} value={suggestion} />
         ))}
       </datalist>
-      <Field label="Embed on (optional)" name="websites" placeholder="intranet.example.com, wiki.example.com" />
-      <div>
-        <button type="submit" class="button" disabled={isBusy}>
-          Make link
-        </button>
-      </div>
-    </form>
+      <Field label="Embed on (optional)" name="origins" placeholder="intranet.example.com, wiki.example.com" />
+    </ChangeForm>
   );
 }
 

@@ -1,13 +1,15 @@
 // Dialog that makes, lists and revokes the links for people without a token.
 
 import { useEffect, useState } from "preact/hooks";
+import { useFocusFallback } from "../../parts/changes/focus";
 import { Dialog } from "../../parts/dialog";
 import type { Filters } from "../../state/address";
 import { useSession } from "../../state/session";
 import { siteFormat } from "../../state/zone";
+import { sentence } from "../../text/format";
 import { LinkForm } from "./form";
 import { MadeLink } from "./made";
-import { type Reply, type SharedLink, exchangeLinks } from "./requests";
+import { type NewLink, type Reply, type SharedLink, exchangeLinks } from "./requests";
 import "./sharing.css";
 
 export function SharingDialog({ site, where, onClose }: { site: string; where: Filters; onClose: () => void }) {
@@ -15,16 +17,19 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
   const [links, setLinks] = useState<SharedLink[]>();
   const [made, setMade] = useState<Reply>();
   const [problem, setProblem] = useState("");
-  const [isBusy, setBusy] = useState(true);
 
-  async function show(request: Promise<Reply | string>): Promise<void> {
-    setBusy(true);
+  function show(request: Promise<Reply>): Promise<void> {
     setProblem("");
-    const reply = await request;
-    setBusy(false);
-    if (typeof reply === "string") return setProblem(reply);
+    return request.then(
+      (reply) => setLinks(reply.links),
+      (error: Error) => setProblem(sentence(error.message)),
+    );
+  }
+
+  async function make(link: NewLink): Promise<void> {
+    const reply = await exchangeLinks("POST", { site }, link);
     setLinks(reply.links);
-    if (reply.path) setMade(reply);
+    setMade(reply);
   }
 
   useEffect(() => void show(exchangeLinks("GET", { site })), [site]);
@@ -42,12 +47,7 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
       {madeLink && made?.path ? (
         <MadeLink site={site} link={madeLink} path={made.path} onDone={() => setMade(undefined)} />
       ) : (
-        <LinkForm
-          site={site}
-          where={where}
-          isBusy={isBusy}
-          onSubmit={(link) => void show(exchangeLinks("POST", { site }, link))}
-        />
+        <LinkForm key={site} site={site} where={where} onSubmit={make} />
       )}
       <p class="form-error" role="alert">
         {problem}
@@ -61,7 +61,6 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
               <LinkRow
                 key={link.id}
                 link={link}
-                isBusy={isBusy}
                 onRevoke={() => void show(exchangeLinks("DELETE", { site, id: link.id }))}
               />
             ))}
@@ -72,8 +71,9 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
   );
 }
 
-function LinkRow({ link, isBusy, onRevoke }: { link: SharedLink; isBusy: boolean; onRevoke: () => void }) {
+function LinkRow({ link, onRevoke }: { link: SharedLink; onRevoke: () => void }) {
   const [isAsking, setAsking] = useState(false);
+  const button = useFocusFallback();
   const scope = link.author ? `Author ${link.author}` : link.section ? `Section ${link.section}` : "Whole site";
   const lastDay = siteFormat({ day: "numeric", month: "short", year: "numeric" }).format(Date.parse(link.expires) - 1);
   const hosts = link.origins.map((origin) => origin.replace(/^https?:\/\//, "")).join(", ");
@@ -92,13 +92,14 @@ function LinkRow({ link, isBusy, onRevoke }: { link: SharedLink; isBusy: boolean
             </>
           )}
         </div>
+        <div role="status">{isAsking && "The link stops working for everyone, and cannot be restored."}</div>
       </div>
       <button
+        ref={button}
         type="button"
         class="quiet-button"
         data-asking={isAsking}
         aria-label={`${action} ${link.name}`}
-        disabled={isBusy}
         onBlur={() => setAsking(false)}
         onClick={isAsking ? onRevoke : () => setAsking(true)}
       >

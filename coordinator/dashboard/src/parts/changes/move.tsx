@@ -2,6 +2,7 @@
 
 import { postRecord } from "../../live/settings";
 import { Field } from "../field";
+import { doubtHosts, doubtValue } from "./doubts";
 import { ChangeForm, MAX_CHARACTERS, fieldText } from "./form";
 
 const WORDS = {
@@ -26,8 +27,15 @@ export function MoveForm({ site, subject, from = "", onMoved, onClose }: Props) 
     onMoved?.(move.to);
   }
 
+  // The new address may have no views yet.
+  async function findDoubts(fields: FormData) {
+    const typed = fieldText(fields, "from");
+    if (typed === from) return [];
+    return subject === "host" ? doubtHosts(site, "from", [typed]) : doubtValue(site, { field: "from", typed }, "url");
+  }
+
   return (
-    <ChangeForm action="Save move" onSubmit={save} onClose={onClose}>
+    <ChangeForm action="Save move" findDoubts={findDoubts} onSubmit={save} onClose={onClose}>
       <Field label={`Old ${words.noun}`} name="from" required defaultValue={from} placeholder={words.from} />
       <Field label={`New ${words.noun}`} name="to" required autofocus={from !== ""} placeholder={words.to} />
       {subject === "page" && (

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { Dialog } from "../dialog";
+import { useFocusFallback } from "./focus";
 
 interface Props {
   label: string;
@@ -14,10 +15,18 @@ interface Props {
 
 export function Opener({ label, title = label, class: look = "quiet-button", children }: Props) {
   const [isOpen, setOpen] = useState(false);
+  const button = useFocusFallback();
   const close = () => setOpen(false);
   return (
     <>
-      <button type="button" class={look} aria-haspopup="dialog" title={title} onClick={() => setOpen(true)}>
+      <button
+        ref={button}
+        type="button"
+        class={look}
+        aria-haspopup="dialog"
+        title={title}
+        onClick={() => setOpen(true)}
+      >
         {label}
       </button>
       {isOpen && (

@@ -1,6 +1,7 @@
 // Form that adds a site, or changes its time zone and its other hosts.
 
 import { type OwnerRecord, postRecord } from "../../live/settings";
+import { doubtHosts } from "../../parts/changes/doubts";
 import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
 import { Field } from "../../parts/field";
 import { type Navigate, forgetZones } from "../../state/hooks";
@@ -46,8 +47,13 @@ interface ChangeProps {
 }
 
 export function ChangeSiteForm({ site, record, fixedZone, onClose }: ChangeProps) {
+  function findDoubts(fields: FormData) {
+    const added = fieldList(fields, "origins").filter((origin) => !record?.origins.includes(origin));
+    return doubtHosts(site, "origins", added);
+  }
+
   return (
-    <ChangeForm action="Save" onSubmit={(fields) => saveSite(site, fields)} onClose={onClose}>
+    <ChangeForm action="Save" findDoubts={findDoubts} onSubmit={(fields) => saveSite(site, fields)} onClose={onClose}>
       <ZoneField zone={fixedZone ?? record?.timezone ?? ""} isFixed={fixedZone !== undefined} />
       <p class="muted">
         {fixedZone
@@ -58,7 +64,7 @@ export function ChangeSiteForm({ site, record, fixedZone, onClose }: ChangeProps
         label="Other hosts with pages of this site"
         name="origins"
         defaultValue={record?.origins.join(", ")}
-        placeholder="checkout.example.net, http://localhost:3000"
+        placeholder="checkout.example.net, localhost:3000"
       />
     </ChangeForm>
   );

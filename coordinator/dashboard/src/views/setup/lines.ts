@@ -6,7 +6,8 @@ export function isLoopback(address: string): boolean {
   return /^(localhost|127(\.\d+){3}|\[::1\])$/.test(new URL(address).hostname);
 }
 
-function parseWebAddress(text: string): URL | undefined {
+/** Reads a typed host or link. Without a scheme, only the own machine has plain HTTP. */
+export function parseWebAddress(text: string): URL | undefined {
   const typed = text.trim();
   if (/[\s*]/.test(typed)) return undefined;
   try {
