@@ -12,7 +12,7 @@ import { publicationOf } from "../../src/text/names";
 import { authorRows } from "../../src/views/authors/queries";
 import { CONVERSIONS, CONVERTING, REVENUE } from "../../src/queries/goals";
 import { formatMoney } from "../../src/answers/money";
-import { patternOf } from "../../src/views/goals/patterns";
+import { patternOf } from "../../src/queries/patterns";
 import { goalRows } from "../../src/views/goals/rows";
 
 function answer(columns: string[], rows: Cell[][], facts: object = {}): Answer {
@@ -142,8 +142,9 @@ test("an amount stays short with many currencies and digits", () => {
     ["EUR", 1e11],
     ["USD", 1e11 - 1],
   ]);
-  expect(formatMoney(money)).toBe("£0.01 + €1B + $999,999,999.99");
-  expect(formatMoney(money.set("JPY", 2))).toBe("€1B + $999,999,999.99 + ¥2 + 1 more");
+  expect(formatMoney(money)).toBe("€1B +\u00a0£0.01 +\u00a0$999,999,999.99");
+  expect(formatMoney(money.set("JPY", 2))).toBe("€1B +\u00a0¥2 +\u00a0$999,999,999.99 +\u00a01\u00a0more");
+  expect(formatMoney(new Map(Object.entries({ USD: -1_000, EUR: 500 })))).toBe("€5.00 −\u00a0$10.00");
 });
 
 test("the picker replaces the key of an order by a star", () => {

@@ -63,10 +63,19 @@ export function formatAmount(amount: number, currency: string): string {
     : `${units.toLocaleString("en", digits)} ${currency}`.trim();
 }
 
-/** Formats the largest amounts, and counts the others: "€120.00 + $9.90 + £5.00 + 2 more". */
+/**
+ * Formats the largest amounts in the order of their codes, and counts the others: "€120.00 − £5.00 + $9.90 + 2 more". A
+ * line can break only before a sign.
+ */
 export function formatMoney(money: Money): string {
-  const shown = money.size > MAX_SHOWN ? [...money].sort(([, a], [, b]) => b - a).slice(0, MAX_SHOWN) : [...money];
-  const parts = shown.map(([currency, amount]) => formatAmount(amount, currency));
-  if (money.size > MAX_SHOWN) parts.push(`${money.size - MAX_SHOWN} more`);
-  return parts.join(" + ") || NONE;
+  const largest = [...money].sort(([, a], [, b]) => Math.abs(b) - Math.abs(a)).slice(0, MAX_SHOWN);
+  const parts = largest
+    .sort(([a], [b]) => a.localeCompare(b, "en"))
+    .map(([currency, amount], at) =>
+      at === 0
+        ? formatAmount(amount, currency)
+        : `${amount < 0 ? "−" : "+"}\u00a0${formatAmount(Math.abs(amount), currency)}`,
+    );
+  if (money.size > MAX_SHOWN) parts.push(`+\u00a0${money.size - MAX_SHOWN}\u00a0more`);
+  return parts.join(" ") || NONE;
 }

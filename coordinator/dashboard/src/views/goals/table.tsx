@@ -135,9 +135,7 @@ export function GoalTable({
             {hasRates && (
               <SortHead title="Rate" hint="Share of its visitors who converted, once or more" {...head("rate")} />
             )}
-            {currencies.length > 0 && (
-              <SortHead title="Revenue" class={hasRates ? "wide-only" : ""} {...head("revenue")} />
-            )}
+            {currencies.length > 0 && <SortHead title="Revenue" {...head("revenue")} />}
           </tr>
         </thead>
         <tbody>
@@ -166,9 +164,7 @@ export function GoalTable({
               )}
               {hasVisitors && !hasRates && <td class="roomy">{exact(row.converting)}</td>}
               {hasRates && <td>{roughShare(row.rate)}</td>}
-              {currencies.length > 0 && (
-                <td class={hasRates ? "wide-only money" : "money"}>{formatMoney(row.revenue)}</td>
-              )}
+              {currencies.length > 0 && <td class="money">{formatMoney(row.revenue)}</td>}
             </tr>
           ))}
         </tbody>
