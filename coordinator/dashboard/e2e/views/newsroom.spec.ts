@@ -336,6 +336,7 @@ test("an editor picks a page or an event as a goal, sees it live, and removes it
   await expect(rows(page, "author").first()).toHaveText("Cy Diaz1");
   await page.getByTestId("goal-menu").click();
   await page.getByRole("button", { name: "Remove this goal" }).click();
+  await page.getByRole("button", { name: "Remove goal" }).click();
   await expect(page.getByTestId("total-conversions")).toHaveText("7");
 });
 

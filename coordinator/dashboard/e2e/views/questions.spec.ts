@@ -229,7 +229,8 @@ test("an editor adds, orders and removes the steps of a goal", async ({ page }) 
     await fields.nth(at).fill(text);
   await expect(fields, "there is no sixth step").toHaveCount(5);
   await button(page, "Save steps").click();
-  await expect(page.getByRole("dialog").getByRole("alert")).toContainText(/step/i);
+  await button(page, "Save steps anyway").click();
+  await expect(page.getByRole("dialog")).toContainText("“Step 5” repeats a step");
   await expectAccessible(page);
   for (const name of ["Remove step 5", "Remove step 4", "Move step 2 up", "Save steps"])
     await button(page, name).click();

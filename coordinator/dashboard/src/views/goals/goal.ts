@@ -21,6 +21,7 @@ import { ALL_URLS, type Scope, withAllRows, withFilters } from "../../queries";
 export type Target = { kind: string } | { url: string };
 export type Goal = Target & { id: string; name: string; steps?: Target[] };
 
+export const MAX_NAME_CHARACTERS = 60;
 /** Card that replaces the countries if none is known. */
 export const STAND_IN = "devices";
 /** Stories until the user opens, sorts or saves their list. Each needs its headline and its visitors. */
@@ -93,6 +94,7 @@ export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStor
       ...counts,
       measures: ["visitors", "lost_visitors", "loss_rate"],
       groupBy: [STEP],
+      limit: funnelLimit(steps),
       everyMs: FUNNEL_MS,
       isLate: true,
       isOptional: true,
@@ -142,6 +144,15 @@ export function withUnconverted(queries: Queries, values: string[]): Queries {
 /** Returns the name of a funnel's query. It changes with the steps, so that an edit gets a new answer. */
 export function funnelName(steps: Target[]): string {
   return `funnel ${steps.map(targetKey)}`;
+}
+
+/**
+ * Returns a limit that cuts no row, and is a hash of the steps. The query names only the goal, and the coordinator
+ * shares the answer of equal queries until their next update. So other steps need another query.
+ */
+function funnelLimit(steps: Target[]): number {
+  const hash = [...funnelName(steps)].reduce((hash, letter) => (hash * 31 + letter.charCodeAt(0)) % 9_973, 0);
+  return steps.length + 1 + hash;
 }
 
 export function targetKey(target: Target): string {

@@ -11,8 +11,7 @@ import { readableUrl } from "../../text/names";
 import { type Goal, type Target, targetKey } from "./goal";
 import "./goals.css";
 import { GoalPicker } from "./picker";
-import { StepsForm } from "./steps";
-import { Opener } from "../../parts/changes/opener";
+import { type GoalChange, GoalDialog } from "./changes";
 import { GoalReport } from "./report";
 import { useIsEditor } from "../../state/settings";
 
@@ -22,11 +21,16 @@ const GOAL_BUTTONS = 4;
 const POLL_MS = 10_000;
 
 export function GoalsView(props: ViewProps) {
+  // An open form belongs to its site.
+  return <SiteGoals key={props.address.site} {...props} />;
+}
+
+function SiteGoals(props: ViewProps) {
   const { address, schema, navigate, onConnection } = props;
   const { site } = address;
   const isEditor = useIsEditor(site);
   const [isAdding, setAdding] = useState(false);
-  const [failure, setFailure] = useState("");
+  const [change, setChange] = useState<GoalChange>();
   const { goals, problem, setGoals } = useGoals(site);
   const wanted = address.panels[PANEL];
   // A bookmark may name a goal that has been removed.
@@ -37,26 +41,15 @@ export function GoalsView(props: ViewProps) {
     if (goals?.length === 0) onConnection({ state: "connected" });
   }, [goals]);
   const choose = (id: string) => navigate(withPanel(PANEL, id));
-  async function change(method: string, parameters: Record<string, string>, added?: Target) {
-    try {
-      const all = await requestList<Goal>("goals", method, { site, ...parameters }, added);
-      if (added) choose((all.find((other) => targetKey(other) === targetKey(added)) ?? all.at(-1))?.id ?? "");
-      else if (all[0]) choose(all[0].id);
-      setGoals(all);
-      setAdding(false);
-      setFailure("");
-    } catch (error) {
-      setFailure(`The goal was not ${added ? "saved" : "removed"}: ${(error as Error).message}.`);
-    }
+  async function add(added: Target) {
+    const all = await requestList<Goal>("goals", "POST", { site }, added);
+    choose((all.find((other) => targetKey(other) === targetKey(added)) ?? all.at(-1))?.id ?? "");
+    setGoals(all);
+    setAdding(false);
   }
   return (
     <div class="view" data-testid="goals-view">
       <h1 class="hidden">Goals</h1>
-      {failure !== "" && (
-        <p class="band" data-kind="error" role="alert">
-          {failure}
-        </p>
-      )}
       {!goals && <p role="status">{problem === undefined ? "Loading …" : `The goals cannot be read: ${problem}.`}</p>}
       {goals && site === "*" && <p class="panel">Each site has its own goals. Choose one site.</p>}
       {goals && site !== "*" && !goal && !isEditor && (
@@ -67,7 +60,9 @@ export function GoalsView(props: ViewProps) {
           site={site}
           schema={schema}
           goals={goals}
-          onAdd={(added) => void change("POST", {}, added)}
+          onAdd={add}
+          // The form stays if a colleague adds the first goal meanwhile.
+          onInput={() => setAdding(true)}
           onCancel={goal && (() => setAdding(false))}
         />
       )}
@@ -92,20 +87,38 @@ export function GoalsView(props: ViewProps) {
           </span>
           {isEditor && (
             <>
-              <Opener label={goal.steps?.length ? "Edit steps" : "Add steps"} title="Steps before the goal">
-                {(close) => <StepsForm site={site} schema={schema} goal={goal} onSaved={setGoals} onClose={close} />}
-              </Opener>
+              <button
+                type="button"
+                class="quiet-button"
+                aria-haspopup="dialog"
+                onClick={() => setChange({ subject: "steps", goal })}
+              >
+                {goal.steps?.length ? "Edit steps" : "Add steps"}
+              </button>
               <button type="button" class="quiet-button" onClick={() => setAdding(true)}>
                 Add goal
               </button>
               <Menu id="goal-menu" label="Change this goal" summary="···">
-                <button type="button" data-closes onClick={() => void change("DELETE", { id: goal.id })}>
-                  Remove this goal <small>For all colleagues. Its events stay.</small>
+                <button type="button" data-closes onClick={() => setChange({ subject: "name", goal })}>
+                  Rename this goal …
+                </button>
+                <button type="button" data-closes onClick={() => setChange({ subject: "removal", goal })}>
+                  Remove this goal …
                 </button>
               </Menu>
             </>
           )}
         </div>
+      )}
+      {change && (
+        <GoalDialog
+          {...change}
+          site={site}
+          schema={schema}
+          isFirst={goals?.[0]?.id === change.goal.id}
+          onGoals={setGoals}
+          onClose={() => setChange(undefined)}
+        />
       )}
       {site !== "*" && goals?.length !== 0 && !isAdding && <GoalReport {...props} id={id} goal={goal} />}
     </div>
@@ -114,14 +127,14 @@ export function GoalsView(props: ViewProps) {
 
 /** Returns the goals of a site, and follows the changes of colleagues. */
 function useGoals(site: string) {
-  const [state, setState] = useState<{ site?: string; goals?: Goal[] }>({});
+  const [goals, setState] = useState<Goal[]>();
   const [problem, setProblem] = useState<string>();
   const [changes, setChanges] = useState(0);
   useEffect(() => {
     async function renew(stopped: AbortSignal) {
       try {
         const goals = site === "*" ? [] : await requestList<Goal>("goals", "GET", { site });
-        if (!stopped.aborted) setState({ site, goals });
+        if (!stopped.aborted) setState(goals);
         setProblem(undefined);
       } catch (error) {
         setProblem((error as Error).message);
@@ -132,8 +145,8 @@ function useGoals(site: string) {
     // After a change, a list that is still under way is out of date.
   }, [site, changes]);
   function setGoals(goals: Goal[]) {
-    setState({ site, goals });
+    setState(goals);
     setChanges((changes) => changes + 1);
   }
-  return { goals: state.site === site ? state.goals : undefined, problem, setGoals };
+  return { goals, problem, setGoals };
 }

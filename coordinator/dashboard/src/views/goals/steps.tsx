@@ -3,13 +3,14 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { entries, text } from "../../answers/answer";
 import { askOnce } from "../../live";
-import { requestList } from "../../live/site-list";
+import { folderPattern } from "../../parts/changes/doubts";
 import { ChangeForm } from "../../parts/changes/form";
 import { IconButton } from "../../parts/icon";
 import { type Schema, mainMeasure } from "../../state/schema";
 import { readableUrl } from "../../text/names";
-import { type Goal, targetText } from "./goal";
-import { kindOffers, kindQueries, typedTarget } from "./picker";
+import { type Goal, type Target, targetText } from "./goal";
+import { kindOffers, kindQueries } from "./picker";
+import { doubtTarget, typedTarget } from "./target";
 
 const MAX_STEPS = 5;
 const SUGGESTED_PAGES = 100;
@@ -19,12 +20,12 @@ interface Props {
   site: string;
   schema: Schema;
   goal: Goal;
-  onSaved: (goals: Goal[]) => void;
+  onSave: (steps: Target[]) => Promise<void>;
   onClose: () => void;
 }
 
-export function StepsForm({ site, schema, goal, onSaved, onClose }: Props) {
-  const { name, steps: saved = [] } = goal;
+export function StepsForm({ site, schema, goal, onSave, onClose }: Props) {
+  const { steps: saved = [] } = goal;
   const [texts, setTexts] = useState(saved.map(targetText));
   const suggestions = useSuggestions(site, schema).filter((text) => ![...texts, targetText(goal)].includes(text));
   const list = useRef<HTMLOListElement>(null);
@@ -34,14 +35,19 @@ export function StepsForm({ site, schema, goal, onSaved, onClose }: Props) {
     setTexts(next);
     list.current?.querySelectorAll("input")[focused]?.focus();
   }
-  async function save() {
-    const typed = texts.map((text) => text.trim()).filter(Boolean);
-    const steps = typed.map((text) => saved.find((step) => targetText(step) === text) ?? typedTarget(text));
-    const target = "url" in goal ? { url: goal.url } : { kind: goal.kind };
-    onSaved(await requestList<Goal>("goals", "POST", { site }, { ...target, name, steps }));
+  const filled = texts.map((text, at) => ({ field: fieldName(at), typed: text.trim() })).filter(({ typed }) => typed);
+  const targetOf = (typed: string) => saved.find((step) => targetText(step) === typed) ?? typedTarget(site, typed);
+  async function findDoubts() {
+    const added = filled.filter(({ typed }) => !saved.includes(targetOf(typed)));
+    return (await Promise.all(added.map((input) => doubtTarget(site, input, targetOf(input.typed))))).flat();
+  }
+  function save() {
+    // The server's objection has the position of a step among those that it got.
+    setTexts((texts) => texts.filter((text) => text.trim()));
+    return onSave(filled.map(({ typed }) => targetOf(typed)));
   }
   return (
-    <ChangeForm action="Save steps" onSubmit={save} onClose={onClose}>
+    <ChangeForm action="Save steps" findDoubts={findDoubts} onSubmit={save} onClose={onClose}>
       <p class="muted">
         Name up to five steps in their order, to see where visitors are lost. Each is an event such as add_to_cart, a
         page such as /checkout, or pages such as /products/*. The steps also cover the past.
@@ -51,6 +57,7 @@ export function StepsForm({ site, schema, goal, onSaved, onClose }: Props) {
           <li key={at}>
             <input
               class="field"
+              name={fieldName(at)}
               aria-label={`Step ${at + 1}`}
               placeholder="Event or page"
               list="step-suggestions"
@@ -91,6 +98,10 @@ export function StepsForm({ site, schema, goal, onSaved, onClose }: Props) {
   );
 }
 
+function fieldName(at: number): string {
+  return `steps[${at}]`;
+}
+
 /** Returns the site's own events, the folders of its most viewed pages, and these pages. */
 function useSuggestions(site: string, schema: Schema): string[] {
   const [suggestions, setSuggestions] = useState<string[]>([]);
@@ -100,7 +111,7 @@ function useSuggestions(site: string, schema: Schema): string[] {
     askOnce({ pages, ...kindQueries(site, schema) }, TIMEOUT_MS).then(
       ({ pages, kinds }) => {
         const urls = entries(pages).map((row) => readableUrl(text(row, "url")));
-        const folders = urls.map((url) => url.replace(/^(\/[^/?]+\/).+/, "$1*"));
+        const folders = urls.map(folderPattern);
         setSuggestions([...new Set([...kindOffers(kinds).map(({ label }) => label), ...folders, ...urls])]);
       },
       () => undefined,
