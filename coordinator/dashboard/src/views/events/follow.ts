@@ -6,11 +6,11 @@ import { useEffect, useState } from "preact/hooks";
 import type { EventsReply, EventsRequestSchema, StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
 import { type Connection, client, refusalOf } from "../../live";
 import { keepOpen } from "../../live/keep-open";
-import { DONE, type Stop, poll } from "../../live/poll";
+import type { Stop } from "../../live/poll";
 
 export type EventsRequest = MessageInitShape<typeof EventsRequestSchema>;
 
-/** Maximum number of shown events. */
+/** Maximum number of events that a stream shows, and the size of a page of older ones. */
 export const MAX_EVENTS = 500;
 
 export interface EventStream {
@@ -23,6 +23,8 @@ export interface EventStream {
   /** Message about an invalid or forbidden request, with the remedy. */
   error: string | undefined;
   connection: Connection;
+  /** Adds the next page. Set if a range with an end has older events. */
+  loadOlder?: () => void;
 }
 
 const EMPTY: EventStream = {
@@ -38,7 +40,7 @@ export function useEvents(request: EventsRequest): EventStream {
   const [state, setState] = useState(EMPTY);
   useEffect(() => {
     setState(EMPTY);
-    if (request.to) return readOnce(request, setState);
+    if (request.to) return readPages(request, setState);
     return keepOpen({
       open: (signal) => client.followEvents(request, { signal }),
       onMessage: (reply) => setState((state) => withReply(state, reply)),
@@ -50,19 +52,31 @@ export function useEvents(request: EventsRequest): EventStream {
 }
 
 /** Reads a range with an end, which has nothing to follow. */
-function readOnce(request: EventsRequest, onState: (state: EventStream) => void): Stop {
-  return poll(async (signal) => {
-    const state = await client.findEvents(request, { signal }).then(
-      (reply) => ({ ...withReply(EMPTY, reply), events: reply.events }),
-      (error): EventStream => ({
-        ...EMPTY,
-        error: refusalOf(error) ?? ConnectError.from(error).rawMessage,
-        connection: { state: "refused" },
-      }),
-    );
-    if (!signal.aborted) onState(state);
-    return DONE;
-  });
+function readPages(request: EventsRequest, onState: (state: EventStream) => void): Stop {
+  const stop = new AbortController();
+  const { signal } = stop;
+
+  async function read(newer: EventStream, cursor: string): Promise<void> {
+    let state = newer;
+    let before = cursor;
+    try {
+      // A search that runs out of time has no events, but a cursor.
+      do {
+        const { events, missing, next } = await client.findEvents({ ...request, before }, { signal });
+        const reasons = new Set([...state.missing, ...missing.map(({ reason }) => reason)]);
+        state = { ...EMPTY, events: [...(state.events ?? []), ...events], missing: [...reasons] };
+        before = next;
+      } while (before !== "" && state.events?.length === (newer.events?.length ?? 0));
+      const older = before !== "" && { loadOlder: () => void read(state, before) };
+      if (!signal.aborted) onState({ ...state, ...older, connection: { state: "connected" } });
+    } catch (failure) {
+      const error = refusalOf(failure) ?? ConnectError.from(failure).rawMessage;
+      if (!signal.aborted) onState({ ...EMPTY, error, connection: { state: "refused" } });
+    }
+  }
+
+  void read(EMPTY, "");
+  return () => stop.abort();
 }
 
 function withReply(state: EventStream, reply: EventsReply): EventStream {

@@ -8,6 +8,7 @@ import { filtersOf } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { readableUrl } from "../../text/names";
 import { exact } from "../../text/format";
+import { useFocusFallback } from "../../parts/changes/focus";
 import { Field } from "../../parts/field";
 import { Problems, Refusal, type ViewProps, useConnectionReport } from "../../parts/problems";
 import { linkTo } from "../../parts/link";
@@ -20,6 +21,8 @@ import { LeaveOutOrder } from "./leave-out";
 
 /** Events that the stream begins with. */
 const FIRST_EVENTS = 100;
+/** Days that the search for an id covers. Nodes keep single events for as long by default. */
+const ORDER_DAYS = 30;
 const TIME = { hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3 } as const;
 const DAY_AND_TIME = { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" } as const;
 const MOMENT = { ...TIME, day: "numeric", month: "short", year: "numeric" } as const;
@@ -28,11 +31,12 @@ interface Fields {
   url: string;
   kind: string;
   visitor: string;
+  order: string;
   /** Empty for the events that arrive now. */
   day: string;
 }
 
-const NO_FIELDS: Fields = { url: "", kind: "", visitor: "", day: "" };
+const NO_FIELDS: Fields = { url: "", kind: "", visitor: "", order: "", day: "" };
 
 export function EventsView({ address, schema, navigate, onConnection }: ViewProps) {
   const { site, where } = address;
@@ -41,22 +45,23 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
   const [typed, setTyped] = useState(fields);
   const [opened, setOpened] = useState<{ event: StoredEvent; request: EventsRequest }>();
   const today = useToday();
-  const range = address.kind !== "" && fields.day === "" ? rangeOf(address.range, today) : undefined;
-  const isLive = !range && fields.day === "";
+  const range = address.kind !== "" && fields.day + fields.order === "" ? rangeOf(address.range, today) : undefined;
   const request = useMemo((): EventsRequest => {
     const filters = filtersOf(where).map(({ rowsOf: _, ...filter }) => filter);
     if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
     if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
     const day = fields.day !== "" && { from: fields.day, to: dateAfter(fields.day, 1), limit: MAX_EVENTS };
-    const period = range ? { from: range.from, to: range.to, limit: MAX_EVENTS } : day;
-    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS, ...period };
+    const period = range && { from: range.from, to: range.to, limit: MAX_EVENTS };
+    const order = fields.order !== "" && { order: fields.order, from: `-${ORDER_DAYS}d`, to: "now" };
+    return { site, filters, visitor: fields.visitor, limit: FIRST_EVENTS, ...period, ...order, ...day };
   }, [site, where, fields, range?.name]);
-  const { events, leftOut, missing, error, connection } = useEvents(request);
+  const { events, leftOut, missing, error, connection, loadOlder } = useEvents(request);
   useConnectionReport(connection, onConnection);
   // Arrivals must not push the opened event out of the list: its dialog may have typed text.
   const kept = opened?.request === request && !events?.some(({ id }) => id === opened.event.id) ? [opened.event] : [];
   const scope = useScope({ ...address, range: "24h" }, schema);
   const told = useLive(readerQueries(scope));
+  const searched = fields.day !== "" ? "of this day" : fields.order !== "" ? `of the last ${ORDER_DAYS} days` : range && during(range);
   const type = (name: keyof Fields, value: string) => setTyped((typed) => ({ ...typed, [name]: value }));
   const set = (name: keyof Fields, value: string) => {
     type(name, value.trim());
@@ -67,9 +72,7 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
       <div class="url-head">
         <h1>Events</h1>
         <span class="muted">
-          {isLive
-            ? "as they arrive, and the newest of the last hour"
-            : `the last ${MAX_EVENTS} ${range ? during(range) : "of the day"}`}
+          {searched ? `${searched}, the newest first` : "as they arrive, and the newest of the last hour"}
         </span>
         {range && (
           <a class="small-button" {...linkTo(address, { kind: "" }, navigate)}>
@@ -79,13 +82,13 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
       </div>
       <Problems notice={readerNotice(scope, told.answers)} reported={{}} />
       <form class="fields" aria-label="Filter events" onSubmit={(event) => event.preventDefault()}>
-        {(["url", "kind", "visitor"] as const).map((name) => (
+        {(["url", "kind", "visitor", "order"] as const).map((name) => (
           <Field
             key={name}
-            label={{ url: "Page", kind: "Kind", visitor: "Visitor" }[name]}
+            label={{ url: "Page", kind: "Kind", visitor: "Visitor", order: "Id of an order" }[name]}
             name={name}
             value={typed[name]}
-            placeholder={{ url: "/pricing", kind: "view", visitor: "as sent, or its hash" }[name]}
+            placeholder={{ url: "/pricing", kind: "view", visitor: "as sent, or its hash", order: "as sent" }[name]}
             onInput={(event) => type(name, event.currentTarget.value)}
             onChange={(event) => set(name, event.currentTarget.value)}
           />
@@ -113,10 +116,8 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
       {error === undefined && (
         <section class="panel" aria-label="Events">
           {events === undefined && <p role="status">Loading …</p>}
-          {events?.length === 0 && !isLive && (
-            <p role="status">No stored event of this {range ? "time range" : "day"} matches.</p>
-          )}
-          {events?.length === 0 && isLive && (
+          {events?.length === 0 && searched && <p role="status">No stored event {searched} matches.</p>}
+          {events?.length === 0 && !searched && (
             <p role="status" class="waiting">
               No event of the last hour matches. The next one appears here.
             </p>
@@ -134,9 +135,18 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
               />
             ))}
           </ol>
+          {loadOlder && <OlderButton onClick={loadOlder} />}
         </section>
       )}
     </div>
+  );
+}
+
+function OlderButton({ onClick }: { onClick: () => void }) {
+  return (
+    <button ref={useFocusFallback()} type="button" class="small-button" onClick={onClick}>
+      Show older events
+    </button>
   );
 }
 
