@@ -2,19 +2,28 @@
 
 import { useContext, useState } from "preact/hooks";
 import { signOut, useSession } from "../state/session";
-import { Installation } from "../state/settings";
+import { Installation, findOnlyOwner } from "../state/settings";
 import { Icon } from "../parts/icon";
 import { lazy } from "../parts/lazy";
 import { Menu } from "../parts/menu";
 
 const OwnSignInDialog = lazy(async () => (await import("./own-sign-in")).OwnSignInDialog);
+const SignOutDialog = lazy(async () => (await import("./sign-out")).SignOutDialog);
 
 export function Account() {
   const session = useSession();
   const [hasFailed, setFailed] = useState(false);
   const [isOpen, setOpen] = useState(false);
+  const [onlyOwner, setOnlyOwner] = useState<{ email: string }>();
   const email = useContext(Installation)?.email ?? null;
   if (session?.state !== "signed_in") return null;
+
+  async function leave(): Promise<void> {
+    const owner = await findOnlyOwner();
+    if (owner) setOnlyOwner(owner);
+    else setFailed(!(await signOut()));
+  }
+
   return (
     <>
       <Menu id="account" label="Account" summary={<Icon name="account" />}>
@@ -33,7 +42,7 @@ export function Account() {
           </button>
         )}
         {session.method !== "proxy" && (
-          <button type="button" onClick={async () => setFailed(!(await signOut()))}>
+          <button type="button" onClick={leave}>
             Sign out
           </button>
         )}
@@ -42,6 +51,7 @@ export function Account() {
         </span>
       </Menu>
       {isOpen && email !== null && <OwnSignInDialog email={email} onClose={() => setOpen(false)} />}
+      {onlyOwner && <SignOutDialog {...onlyOwner} onClose={() => setOnlyOwner(undefined)} />}
     </>
   );
 }

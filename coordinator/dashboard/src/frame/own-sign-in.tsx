@@ -6,8 +6,8 @@ import { changeOwnRecord } from "../live/settings";
 import { ChangeForm, fieldText } from "../parts/changes/form";
 import { CopyField } from "../parts/copy-field";
 import { Dialog } from "../parts/dialog";
-import { Field } from "../parts/field";
 import { useOffersMailedLinks } from "../state/session";
+import { EmailField } from "./email-field";
 
 export function OwnSignInDialog({ email, onClose }: { email: string; onClose: () => void }) {
   return (
@@ -48,14 +48,7 @@ function OwnAddress({ email }: { email: string }) {
 
   return (
     <ChangeForm action="Save address" onSubmit={save}>
-      <Field
-        label="Your e-mail address"
-        name="email"
-        inputMode="email"
-        autocomplete="email"
-        value={typed}
-        onInput={(event) => setTyped(event.currentTarget.value)}
-      />
+      <EmailField value={typed} onInput={(event) => setTyped(event.currentTarget.value)} />
       <p class="muted">
         If you are signed out, you can ask for a link to this address
         {offersLinks === false && ", once this Tidemark has a mail server"}. Save an empty field to delete the address.{" "}

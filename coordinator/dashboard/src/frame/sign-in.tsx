@@ -3,6 +3,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { useTheme } from "../state/hooks";
 import { type SignedOut, askForMailedLink, providerLink, signIn, useOffersMailedLinks } from "../state/session";
+import { EmailField } from "./email-field";
 import { Logo } from "./header";
 
 const ASK = "the person who looks after Tidemark";
@@ -29,7 +30,7 @@ const PROBLEMS = new Map([
     "provider_error",
     `Signing in with your company account did not work. If it happens again, tell ${ASK}: its log has the reason.`,
   ],
-  ["ended_access", "Your access has ended."],
+  ["ended_access", "Your access has ended. If you still need it, ask an owner for a new link."],
   ["ended_invitation", "This link has expired or was used. Ask an owner for a new one."],
   ["invalid_email", "This is not an e-mail address. Give one like ann@example.com, or leave the field empty."],
   ["no_sign_in", "This Tidemark has no sign-in, so it needs no invitation."],
@@ -121,17 +122,7 @@ function MailedLinkForm() {
 
   return (
     <form onSubmit={ask}>
-      <label for="email">Your e-mail address</label>
-      <input
-        id="email"
-        class="field"
-        inputMode="email"
-        autocomplete="email"
-        autocapitalize="off"
-        required
-        value={email}
-        onInput={(event) => setEmail(event.currentTarget.value)}
-      />
+      <EmailField required value={email} onInput={(event) => setEmail(event.currentTarget.value)} />
       <p class={isTaken === undefined ? "muted" : "band"} data-kind={isTaken ? "note" : "partial"} role="status">
         {isTaken === undefined && "Did you join by a link, and give your address? Then you can get a new link by mail."}
         {isTaken === true &&

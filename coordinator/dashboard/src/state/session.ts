@@ -80,7 +80,7 @@ function takeProviderProblem(): string | null {
   return problem;
 }
 
-async function fetchSession(): Promise<Session | undefined> {
+export async function fetchSession(): Promise<Session | undefined> {
   try {
     const response = await fetch("session", { headers: authorization(), redirect: "manual" });
     // The coordinator has a page for a link that has ended.
@@ -179,12 +179,30 @@ export async function askForMailedLink(email: string): Promise<boolean> {
   return response?.ok === true;
 }
 
-/** Removes the secret of an invitation from the address, and returns it. */
+/** Moves the secret of an invitation from the address to the tab's history, which outlasts a reload, and returns it. */
 export function takeInvitation(): string | undefined {
-  const secret = /^#join=(.+)/.exec(location.hash)?.[1];
-  if (secret === undefined || IS_SHARED_PAGE) return undefined;
-  history.replaceState(null, "", location.pathname + location.search);
-  return secret;
+  if (IS_SHARED_PAGE) return undefined;
+  const invitation = /^#join=(.+)/.exec(location.hash)?.[1];
+  if (invitation !== undefined) history.replaceState({ invitation }, "", location.pathname + location.search);
+  return history.state?.invitation;
+}
+
+/** Forgets the invitation, if there is one, and loads the dashboard. */
+export function leaveInvitation(): void {
+  history.replaceState(null, "");
+  location.reload();
+}
+
+/** Returns the person of an invitation without using it up, or the name of the problem. */
+export async function previewInvitation(secret: string): Promise<{ name: string; role: string } | string> {
+  try {
+    const body = JSON.stringify({ secret, preview: true });
+    const response = await fetch("session-by-link", { method: "POST", headers: authorization(), body });
+    const reply = await response.json();
+    return response.ok ? reply : reply.code;
+  } catch {
+    return "unreachable";
+  }
 }
 
 async function begin(route: string, credentials: object): Promise<string | undefined> {
@@ -202,7 +220,7 @@ async function begin(route: string, credentials: object): Promise<string | undef
     return "unreachable";
   }
   if ((await fetchSession())?.state === "signed_out") return "no_cookie";
-  location.reload();
+  leaveInvitation();
   return undefined;
 }
 

@@ -6,11 +6,12 @@ import { createContext } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { DONE, poll } from "../live/poll";
 import { type Settings, type SettingsError, fetchSettings } from "../live/settings";
-import { includesSite } from "./records";
+import { includesSite, listRecords } from "./records";
 import { useSession } from "./session";
 
 const CHANGED = "tidemark-settings-changed";
-const RIGHTS_POLL_MS = 60_000;
+/** An open page learns in this time that its site was removed. The coordinator answers from memory. */
+const RIGHTS_POLL_MS = 10_000;
 const RETRY_MS = 3_000;
 const NO_RIGHTS: Settings = { editorOf: [], ownerOf: [], email: null, records: [], fixed: [] };
 
@@ -70,6 +71,16 @@ export function useIsOperator(): boolean {
   if (session?.state !== "signed_in") return session?.state === "open";
   const isToken = session.method === "token" && typeof settings?.email !== "string";
   return isToken || (settings?.ownerOf.length ?? 0) > 0;
+}
+
+/** Returns the caller's own address if the caller is the only person who owns all sites and can sign in. */
+export async function findOnlyOwner(): Promise<{ email: string } | undefined> {
+  // Any name of a site lists all people for such an owner.
+  const settings = await fetchSettings("example.com").catch(() => undefined);
+  const owners = listRecords(settings, "person").filter(
+    ({ role, sites, hasJoined, isSuspended }) => role === "owner" && sites.includes("*") && hasJoined && !isSuspended,
+  );
+  return owners.length === 1 && owners[0]?.isCaller ? { email: settings?.email ?? "" } : undefined;
 }
 
 /** Returns true if the person owns a site, or with `*` the installation. */
