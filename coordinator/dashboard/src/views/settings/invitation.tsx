@@ -1,4 +1,4 @@
-// Form that gives a person a role and a link to join.
+// Forms that give a person a role, or a link to sign in.
 
 import { useState } from "preact/hooks";
 import { SERVER } from "../../live";
@@ -24,31 +24,30 @@ interface Props {
   onClose: () => void;
 }
 
-export function InvitationForm({ site, owned, person, onClose }: Props) {
+/** A person who has joined keeps all browsers, and needs no link. */
+export function RightsForm({ site, owned, person, onClose }: Props) {
   const [role, setRole] = useState(person?.role ?? "viewer");
   const [sites, setSites] = useState<string[]>(person?.sites ?? [site]);
   const [secret, setSecret] = useState<string>();
   const hasAll = sites.includes("*");
 
-  async function invite(fields: FormData): Promise<void> {
-    const name = fieldText(fields, "name");
-    setSecret((await postRecord("people", { name, role, sites, ...(person && { id: person.id }) })).secret);
+  async function save(fields: FormData): Promise<void> {
+    const rights = { name: fieldText(fields, "name"), role, sites, ...(person && { id: person.id }) };
+    const reply = await postRecord("people", person?.hasJoined ? { ...rights, link: false } : rights);
+    if (reply.secret === undefined) onClose();
+    else setSecret(reply.secret);
   }
 
-  if (secret !== undefined)
-    return (
-      <Made onClose={onClose}>
-        <CopyField label="Link" value={`${SERVER}#join=${secret}`} />
-        <p class="muted">Copy it now: it is shown only once. It signs in one browser, and expires in a week.</p>
-      </Made>
-    );
+  if (secret !== undefined) return <MadeLink secret={secret} onClose={onClose} />;
   return (
-    <ChangeForm action="Make link" isDisabled={sites.length === 0} onSubmit={invite}>
+    <ChangeForm action={person?.hasJoined ? "Save" : "Make link"} isDisabled={sites.length === 0} onSubmit={save}>
       {person && (
         <p class="muted">
-          {person.isCaller
-            ? "The link signs you in on another browser."
-            : "Using the link signs out the person’s other browsers, and deletes the person’s e-mail address. A new role or new sites apply at once."}
+          {person.hasJoined
+            ? "The change applies at once, and the person stays signed in."
+            : "The person has not joined yet, and needs the new link."}
+          {person.role === "owner" &&
+            " On a site that the person no longer owns, their tokens and mails are suspended."}
         </p>
       )}
       <Field label="Name" name="name" required maxLength={MAX_CHARACTERS} defaultValue={person?.name} />
@@ -80,5 +79,34 @@ export function InvitationForm({ site, owned, person, onClose }: Props) {
         ))}
       </fieldset>
     </ChangeForm>
+  );
+}
+
+export function NewLinkForm({ person, onClose }: { person: OwnerRecord<"person">; onClose: () => void }) {
+  const [secret, setSecret] = useState<string>();
+  const { id, name, role, sites } = person;
+
+  async function make(): Promise<void> {
+    setSecret((await postRecord("people", { id, name: name || "Owner", role, sites })).secret);
+  }
+
+  if (secret !== undefined) return <MadeLink secret={secret} onClose={onClose} />;
+  return (
+    <ChangeForm action="Make link" onSubmit={make}>
+      <p>
+        {person.isCaller
+          ? "The link signs you in on another browser."
+          : "Using the link signs out the person’s other browsers, and deletes the person’s e-mail address."}
+      </p>
+    </ChangeForm>
+  );
+}
+
+function MadeLink({ secret, onClose }: { secret: string; onClose: () => void }) {
+  return (
+    <Made onClose={onClose}>
+      <CopyField label="Link" value={`${SERVER}#join=${secret}`} />
+      <p class="muted">Copy it now: it is shown only once. It signs in one browser, and expires in a week.</p>
+    </Made>
   );
 }

@@ -6,7 +6,7 @@ import { ChangeForm } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import { listFixed, listRecords } from "../../state/records";
 import { capital, counted, dateAndTime } from "../../text/format";
-import { InvitationForm } from "./invitation";
+import { NewLinkForm, RightsForm } from "./invitation";
 import { FixedRows, Head, Row, type SectionProps, Suspended, siteNames } from "./section";
 
 export function People({ site, sites, settings }: SectionProps) {
@@ -15,7 +15,7 @@ export function People({ site, sites, settings }: SectionProps) {
     <>
       <Head about="People sign in with a link, and need no password.">
         <Opener label="Invite a person" class="button">
-          {(close) => <InvitationForm site={site} owned={owned} onClose={close} />}
+          {(close) => <RightsForm site={site} owned={owned} onClose={close} />}
         </Opener>
       </Head>
       {listRecords(settings, "person").map((person) => {
@@ -28,9 +28,14 @@ export function People({ site, sites, settings }: SectionProps) {
           >
             <Suspended record={person} subject={name} />
             {person.canChange && !person.isSuspended && (
-              <Opener label="New link" title={`New link for ${name}`}>
-                {(close) => <InvitationForm site={site} owned={owned} person={person} onClose={close} />}
-              </Opener>
+              <>
+                <Opener label="Change" title={`Change ${name}`}>
+                  {(close) => <RightsForm site={site} owned={owned} person={person} onClose={close} />}
+                </Opener>
+                <Opener label="New link" title={`New link for ${name}`}>
+                  {(close) => <NewLinkForm person={person} onClose={close} />}
+                </Opener>
+              </>
             )}
             {person.canChange && !person.isCaller && (
               <Opener label="Remove" title={`Remove ${name}`}>
