@@ -26,7 +26,7 @@ import { listedSites, useBusiestSite } from "./state/sites";
 import { Icon } from "./parts/icon";
 import { siteZone } from "./state/zone";
 import { LeaveOut } from "./frame/leave-out";
-import { knownSites } from "./state/records";
+import { knownSites, listRecords } from "./state/records";
 import { Installation, useInstallation, useIsOwner } from "./state/settings";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
@@ -46,6 +46,7 @@ const EventsView = lazy(async () => (await import("./views/events")).EventsView)
 const FlowView = lazy(async () => (await import("./views/flow")).FlowView);
 const SettingsView = lazy(async () => (await import("./views/settings")).SettingsView);
 const FirstSite = lazy(async () => (await import("./views/settings/first-site")).FirstSite);
+const RemovedSite = lazy(async () => (await import("./views/settings/removed-site")).RemovedSite);
 
 const NO_SITES: string[] = [];
 const CONNECTING: Connection = { state: "connecting" };
@@ -83,6 +84,9 @@ export function App() {
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
   const isEmpty = !link && sites !== undefined && isComplete && (sites.length === 0 || isMissing);
+  const removed = listRecords(settings, "removal").map(({ sites: [name] }) => name);
+  const isRemoved =
+    removed.includes(site) || (isEmpty && site === "" && removed.length > 0 && !settings?.ownerOf.includes("*"));
   useKeys(navigate, toggleTheme, setHelping);
   // The busiest site changes, so a link without a site would change its meaning.
   useEffect(() => {
@@ -96,7 +100,8 @@ export function App() {
   }, [address.view, address.url, site]);
   // State for views without a stream.
   const polled: Connection = { state: isUnreachable ? "lost" : sites ? "connected" : "connecting" };
-  const connection = refusal !== undefined ? REFUSED : hasStream(address, site, isEmpty) ? streamed : polled;
+  const connection =
+    refusal !== undefined ? REFUSED : hasStream(address, site, isEmpty || isRemoved) ? streamed : polled;
   const { hasRange } = VIEW_TRAITS[address.view];
   const isBoard = address.view === "board";
   const where = applicableFilters(address);
@@ -127,7 +132,7 @@ export function App() {
       )}
       <main class={isBoard ? "page board-page" : "page"} id="main" tabIndex={-1}>
         <ConnectionBanner connection={connection} />
-        {!isBoard && !isEmpty && (
+        {!isBoard && !isEmpty && !isRemoved && (
           <div class="toolbar">
             {hasRange && <Ranges range={address.range} navigate={navigate} />}
             {address.view === "traffic" && zone && <Versus key={siteZone()} address={address} navigate={navigate} />}
@@ -168,6 +173,7 @@ export function App() {
           sites={sites}
           known={known}
           isEmpty={isEmpty}
+          isRemoved={isRemoved}
           navigate={navigate}
           onConnection={setConnection}
         />
@@ -198,6 +204,7 @@ interface ViewOptions {
   /** The same with the sites that have no events yet. */
   known: string[];
   isEmpty: boolean;
+  isRemoved: boolean;
   hasZone: boolean;
   /** Reason of the server for not answering queries about the site. */
   refusal: string | undefined;
@@ -205,11 +212,13 @@ interface ViewOptions {
   onConnection: (connection: Connection) => void;
 }
 
-function View({ address, schema, sites, known, isEmpty, hasZone, refusal, navigate, onConnection }: ViewOptions) {
+function View(props: ViewOptions) {
+  const { address, schema, sites, known, isEmpty, isRemoved, hasZone, refusal, navigate, onConnection } = props;
   const canAddSites = useIsOwner("*");
   if (address.view === "settings")
     return <SettingsView address={address} schema={schema} sites={known} navigate={navigate} />;
   if (address.view === "flow") return <FlowView onConnection={onConnection} />;
+  if (isRemoved && address.view !== "sites") return <RemovedSite address={address} navigate={navigate} />;
   if (address.view === "check") return <CheckView site={address.site} navigate={navigate} />;
   if (refusal !== undefined) return <Refusal reason={refusal} />;
   if (isEmpty && canAddSites && !known.includes(address.site))
