@@ -58,6 +58,11 @@ export function ChangeForm(props: Props) {
     announceChange();
   }
 
+  // Buttons among the fields change them, too.
+  function clicked({ target }: MouseEvent): void {
+    if ((target as Element).closest('[type="button"]:not(.band *)')) setDoubts([]);
+  }
+
   function correct(doubt: Doubt): void {
     const input = element.current?.elements.namedItem(doubt.field);
     if (!(input instanceof HTMLInputElement)) return;
@@ -68,7 +73,15 @@ export function ChangeForm(props: Props) {
   }
 
   return (
-    <form class="change-form" ref={element} aria-busy={isBusy} onSubmit={submit} onInput={() => setDoubts([])}>
+    // biome-ignore lint/a11y/useKeyWithClickEvents: a button that is pressed with a key sends a click, too.
+    <form
+      class="change-form"
+      ref={element}
+      aria-busy={isBusy}
+      onSubmit={submit}
+      onInput={() => setDoubts([])}
+      onClick={clicked}
+    >
       {children}
       {doubts.map((doubt) => (
         <p key={doubt.field + doubt.typed} class="band" data-kind="partial" role="alert" data-testid="doubt">
