@@ -17,7 +17,7 @@ const NO_ACCESS = new Map([
 ]);
 
 /** Returns the text for a permission that the server has denied. */
-function denialOf({ cause, message }: { cause?: string | null; message: string }): string {
+export function denialOf({ cause, message }: { cause?: string | null; message: string }): string {
   const subject = NO_ACCESS.get(cause ?? "");
   return subject === undefined ? message : `You have no access to ${subject}. Ask the person who looks after Tidemark.`;
 }
