@@ -141,7 +141,7 @@ test("a goal gets another name but not that of a second one, and its removal ask
   await expect(page.getByTestId("funnel-step")).toHaveText([/^.cart4/, /^Readers1/]);
 
   await choose(page.getByTestId("goal-menu"), "Remove this goal");
-  await expect(page.getByRole("dialog")).toContainText("disappears for all colleagues, with its 1 step.");
+  await expect(page.getByRole("dialog")).toContainText("disappears for all colleagues, with its steps.");
   expect(await request("GET")).toHaveLength(2);
   await button(page, "Remove goal").click();
   await expect(page.getByTestId("total-conversions")).toHaveText("4");

@@ -87,7 +87,8 @@ test("signing out asks the only owner first, and no longer once another one has 
   await page.getByTestId("account").click();
   await button(page, "Sign out").click();
   await expect(page.getByRole("dialog")).toContainText("You are the only owner");
-  await button(page, "Cancel").click();
+  await page.keyboard.press("Escape");
+  await expect(page.getByTestId("account")).toBeFocused();
   await (await signedIn(browser, secret)).close();
   await page.getByTestId("account").click();
   await button(page, "Sign out").click();

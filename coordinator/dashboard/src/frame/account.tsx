@@ -15,11 +15,14 @@ export function Account() {
   const [hasFailed, setFailed] = useState(false);
   const [isOpen, setOpen] = useState(false);
   const [onlyOwner, setOnlyOwner] = useState<{ email: string }>();
-  const email = useContext(Installation)?.email ?? null;
+  const settings = useContext(Installation);
+  const email = settings?.email ?? null;
   if (session?.state !== "signed_in") return null;
 
-  async function leave(): Promise<void> {
-    const owner = await findOnlyOwner();
+  async function leave({ target }: Event): Promise<void> {
+    // The dialog gives the focus back, and the menu is closed by then.
+    (target as Element).closest("details")?.querySelector("summary")?.focus();
+    const owner = settings?.ownerOf.includes("*") === false ? undefined : await findOnlyOwner();
     if (owner) setOnlyOwner(owner);
     else setFailed(!(await signOut()));
   }

@@ -5,7 +5,6 @@ import { ChangeForm, fieldText } from "../../parts/changes/form";
 import { Dialog } from "../../parts/dialog";
 import { Field } from "../../parts/field";
 import type { Schema } from "../../state/schema";
-import { counted } from "../../text/format";
 import { type Goal, MAX_NAME_CHARACTERS } from "./goal";
 import { StepsForm } from "./steps";
 
@@ -54,7 +53,7 @@ export function GoalDialog({ subject, goal, site, schema, isFirst, onGoals, onCl
       {subject === "removal" && (
         <ChangeForm action="Remove goal" isDestructive onSubmit={remove} onClose={onClose}>
           <p>
-            The goal disappears for all colleagues{goal.steps && `, with its ${counted(goal.steps.length, "steps")}`}.
+            The goal disappears for all colleagues{goal.steps && ", with its steps"}.
             {isFirst && " Other views and the mails then show the next goal, if there is one."}
           </p>
           <p class="muted">Its events stay, so a new goal can count them again.</p>
