@@ -19,9 +19,7 @@ export function Account() {
   const email = settings?.email ?? null;
   if (session?.state !== "signed_in") return null;
 
-  async function leave({ target }: Event): Promise<void> {
-    // The dialog gives the focus back, and the menu is closed by then.
-    (target as Element).closest("details")?.querySelector("summary")?.focus();
+  async function leave(): Promise<void> {
     const owner = settings?.ownerOf.includes("*") === false ? undefined : await findOnlyOwner();
     if (owner) setOnlyOwner(owner);
     else setFailed(!(await signOut()));

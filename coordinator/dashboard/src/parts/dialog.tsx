@@ -15,9 +15,13 @@ export function Dialog({ id, title, onClose, children }: Props) {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const element = dialog.current;
+    const menu = document.activeElement?.closest(".menu")?.querySelector("summary");
     element?.showModal();
-    // Closing gives the focus back.
-    return () => element?.close();
+    return () => {
+      // Closing gives the focus back, but cannot reach the item of a menu that has closed.
+      element?.close();
+      menu?.focus();
+    };
   }, []);
   return (
     <dialog ref={dialog} class={id} aria-label={title} data-testid={id} onClose={onClose}>
