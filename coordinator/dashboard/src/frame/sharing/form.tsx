@@ -9,7 +9,7 @@ import { ChangeForm, MAX_CHARACTERS, fieldList, fieldText } from "../../parts/ch
 import { Field } from "../../parts/field";
 import type { Filters } from "../../state/address";
 import { dateAfter, dateOf } from "../../state/zone";
-import { parseWebAddress } from "../../views/setup/lines";
+import { parseWebAddress } from "../../text/web-address";
 import type { NewLink } from "./requests";
 
 const DEFAULT_DAYS = 30;

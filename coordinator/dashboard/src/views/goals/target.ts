@@ -2,7 +2,7 @@
 
 import { type Doubt, doubtValue } from "../../parts/changes/doubts";
 import { linkOf, typedUrl } from "../../text/names";
-import { parseWebAddress } from "../setup/lines";
+import { parseWebAddress } from "../../text/web-address";
 import type { Target } from "./goal";
 
 /** Start of a link, with or without its scheme. */

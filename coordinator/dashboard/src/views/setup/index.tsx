@@ -9,7 +9,8 @@ import { SERVER } from "../../live";
 import { Field } from "../../parts/field";
 import { useSession } from "../../state/session";
 import { type EdgeCheck, useEdgeCheck } from "./edge-check";
-import { EXAMPLE_SITE, curlLine, edgeLine, isLoopback, parseEdge, parseSite, trackerLine } from "./lines";
+import { isLoopback } from "../../text/web-address";
+import { EXAMPLE_SITE, curlLine, edgeLine, parseEdge, parseSite, trackerLine } from "./lines";
 import { useIsOwner } from "../../state/settings";
 import "./setup.css";
 
