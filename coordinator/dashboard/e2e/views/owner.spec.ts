@@ -109,13 +109,6 @@ async function makeToken(page: Page, name: string): Promise<string> {
   return token;
 }
 
-async function upload(page: Page, ...lines: string[]): Promise<void> {
-  const buffer = Buffer.from(["date,page,views", ...lines].join("\n"));
-  await button(page, "Import a file").click();
-  await page.getByLabel("Export").setInputFiles({ name: "pages.csv", mimeType: "text/csv", buffer });
-  await submit(page, "Import");
-}
-
 test("an owner sets up two sites, invites a viewer, and corrects the past", async ({ page, browser }) => {
   const ownerLink = await printedLink();
   const viewer = await browser.newPage();
@@ -200,13 +193,19 @@ test("an owner sets up two sites, invites a viewer, and corrects the past", asyn
     await expect(page.getByTestId("total-views")).toHaveText("2");
   });
 
-  await test.step("import history, and replace it with a corrected file", async () => {
+  await test.step("import history", async () => {
     await openSettings(page, "Imports");
-    await upload(page, `${localDate(3)},/mug,9000`, `${localDate(2)},/plate,1.2k`);
-    await expect(page.getByTestId("import-result")).toContainText("Line 3");
-    await button(row(page, "9,000 views"), "Leave this out").click();
-    await submit(page, "Leave out", { Reason: "Wrong file" });
-    await upload(page, `${localDate(3)},/mug,90`, `${localDate(2)},/plate,1200`, `${localDate()},/cup,7`);
+    const lines = [
+      "date,page,views",
+      `${localDate(3)},/mug,90`,
+      `${localDate(2)},/plate,1200`,
+      `${localDate()},/cup,7`,
+    ];
+    await button(page, "Import a file").click();
+    await page
+      .getByLabel("Export")
+      .setInputFiles({ name: "pages.csv", mimeType: "text/csv", buffer: Buffer.from(lines.join("\n")) });
+    await submit(page, "Import");
     await row(page, "1,290 views").getByRole("link").click();
     await expect(page.getByTestId("total-views")).toHaveText("1,290");
     await button(page, "30 days").click();

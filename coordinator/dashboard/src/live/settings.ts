@@ -23,6 +23,14 @@ interface Contents {
   token: { name: string };
   mail: { interval: string; to: string[]; failures: MailFailure[] | null };
   correction: { summary: string; reason: string; hidden: (HiddenEvents & { amount: number | null }) | null };
+  import: {
+    eventKind: string;
+    product: string;
+    views: number;
+    firstDay: string;
+    lastDay: string;
+    state: "unfinished" | "stored" | "undone";
+  };
 }
 
 export type MadeRecord = { id: string; sites: [string] } & (
@@ -86,20 +94,33 @@ interface NewRecords {
   corrections: { site: string; reason: string } & (Selection | Move);
 }
 
+/** Tables and columns of an export, and those that the server has taken. */
+export interface ImportLayout extends Record<"date" | "page" | "views" | "visitors", string | null> {
+  tables: string[];
+  table: string;
+  columns: string[];
+}
+
+/** The server finds the table and the columns that the owner has not chosen. */
+export type ImportChoice = Partial<Record<"table" | `${"date" | "page" | "views" | "visitors"}Column`, string>>;
+
 export interface ImportResult {
+  /** Its record. A preview has none. */
+  id?: string;
+  layout: ImportLayout;
   product: string;
-  firstDay: string | null;
-  lastDay: string | null;
+  firstDay: string;
+  lastDay: string;
   views: number;
-  /** Pages and days that were stored now, and by earlier imports. */
+  /** Pages and days to store. 0 if the same ones were imported before. */
   stored: number;
-  known: number;
-  laterRows: number;
+  /** Sentences on the rows that are left out, and on the views that are replaced. */
+  notes: string[];
   badLines: number;
   problems: { line: number; reason: string }[];
-  rejected: number;
-  rejectedReason: string | null;
 }
+
+export type ImportPreview = ImportResult | { layout: ImportLayout; question: string };
 
 const TIMEOUT_MS = 45_000;
 const IMPORT_TIMEOUT_MS = 600_000;
@@ -163,6 +184,11 @@ export function previewCorrection(site: string, selection: Selection): Promise<P
   return request("POST", "settings/corrections", body);
 }
 
-export function postImport(site: string, file: File): Promise<ImportResult> {
-  return request("POST", `imports?${new URLSearchParams({ site })}`, file, IMPORT_TIMEOUT_MS);
+export function previewImport(site: string, file: File, choice: ImportChoice): Promise<ImportPreview> {
+  const parameters = new URLSearchParams({ site, preview: "true", ...choice });
+  return request("POST", `imports?${parameters}`, file, IMPORT_TIMEOUT_MS);
+}
+
+export function postImport(site: string, file: File, choice: ImportChoice): Promise<ImportResult> {
+  return request("POST", `imports?${new URLSearchParams({ site, ...choice })}`, file, IMPORT_TIMEOUT_MS);
 }

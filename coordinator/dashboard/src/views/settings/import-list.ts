@@ -1,4 +1,6 @@
-// Imports of a site. They have no records: each one is the events of its own kind, or those with the name of its log.
+// Imports of a site. Each one is the events of its own kind, or those with the name of its log.
+//
+// Access logs and the imports of earlier releases have no records.
 
 import { entries, groupRows, sum, text } from "../../answers/answer";
 import type { Answer, Query } from "../../live";
@@ -57,6 +59,10 @@ function readGroups(answer: Answer | undefined, dimension: string, measure: stri
     const days = rows.map((row) => text(row, "time").slice(0, 10)).sort();
     return { dimension, value, firstDay: days[0] ?? "", lastDay: days.at(-1) ?? "", count: sum(rows, measure) };
   });
+}
+
+export function daySpan(firstDay: string, lastDay: string): string {
+  return firstDay === lastDay ? firstDay : `${firstDay} to ${lastDay}`;
 }
 
 export function selectImport({ dimension, value, firstDay, lastDay }: StoredImport): HiddenEvents {

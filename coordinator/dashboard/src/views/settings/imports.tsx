@@ -2,121 +2,74 @@
 
 import { useState } from "preact/hooks";
 import { useLive } from "../../live";
-import { type ImportResult, postImport } from "../../live/settings";
-import { ChangeForm } from "../../parts/changes/form";
+import type { ImportResult, OwnerRecord } from "../../live/settings";
 import { LeaveOutForm } from "../../parts/changes/leave-out";
 import { Opener } from "../../parts/changes/opener";
-import { Field } from "../../parts/field";
 import { linkTo } from "../../parts/link";
 import { Problems } from "../../parts/problems";
+import { listRecords } from "../../state/records";
 import { ACCESS_LOG, IMPORTED_VIEWS } from "../../state/schema";
-import { counted, exact, sentence } from "../../text/format";
-import { type StoredImport, importsQuery, logsQuery, readImports, readLogs, selectImport } from "./import-list";
-import { Head, Row, type SectionProps } from "./section";
+import { counted, exact } from "../../text/format";
+import { ImportForm, ImportSummary, describeViews } from "./import-form";
+import {
+  type StoredImport,
+  daySpan,
+  importsQuery,
+  logsQuery,
+  readImports,
+  readLogs,
+  selectImport,
+} from "./import-list";
+import { Delete, Head, Row, type SectionProps, signature } from "./section";
 
 export function Imports(props: SectionProps) {
-  const { site, schema } = props;
+  const { site, schema, settings } = props;
   const [result, setResult] = useState<ImportResult>();
-
-  async function upload(fields: FormData): Promise<void> {
-    setResult(undefined);
-    setResult(await postImport(site, fields.get("file") as File));
-  }
-
+  const isUndone = listRecords(settings, "import").some(({ id, state }) => id === result?.id && state === "undone");
   if (schema && !schema.measures.has(IMPORTED_VIEWS))
     return (
       <Head about="Imports need two measures that this cluster lacks. Add imported_views=sum(imported_views) and imported_visitors=sum(imported_visitors) to its setting add_measures." />
     );
   return (
     <>
-      <Head about="Bring your history from Plausible, Matomo or Google Analytics. Traffic shows its days before the first own view.">
+      <Head about="Bring your history from Plausible, Matomo, Umami or Google Analytics. Traffic shows its days before the first own view.">
         <Opener label="Import a file" class="button">
-          {(close) => (
-            <ChangeForm action="Import" onSubmit={upload} onClose={close}>
-              <p>
-                Export the other product’s pages by day as CSV. Any table with the columns{" "}
-                <code>date, page, views</code> will do.
-              </p>
-              <Field label="Export" type="file" name="file" accept=".csv,.tsv,.txt,text/csv" required />
-            </ChangeForm>
-          )}
+          {(close) => <ImportForm site={site} onImported={setResult} onClose={close} />}
         </Opener>
       </Head>
-      <div role="status">{result && <Outcome {...result} />}</div>
-      <ImportRows {...props} onHidden={() => setResult(undefined)} />
+      <div role="status" data-testid="import-result">
+        {result && !isUndone && <ImportSummary title={`Imported ${describeViews(result)}`} result={result} />}
+      </div>
+      <ImportRows {...props} />
     </>
   );
 }
 
-function Outcome({ views, stored, known, laterRows, badLines, problems, rejected, rejectedReason }: ImportResult) {
-  const isWhole = stored > 0 && badLines + rejected === 0;
-  return (
-    <div class="band import-result" data-kind={isWhole ? "note" : "partial"} data-testid="import-result">
-      <b>{stored > 0 ? `Imported ${counted(views, "views")}.` : "Nothing was imported."}</b>
-      {known > 0 && (
-        <span>Kept {counted(known, "rows")} of an earlier import. To replace that import, leave it out first.</span>
-      )}
-      {laterRows > 0 && <span>Left out {counted(laterRows, "rows")} from the day of the first own view on.</span>}
-      {rejected > 0 && (
-        <span>
-          Could not store {counted(rejected, "rows")}. {rejectedReason && sentence(rejectedReason)}
-        </span>
-      )}
-      {badLines > 0 && (
-        <>
-          <span>Could not read {counted(badLines, "lines")}:</span>
-          <ul>
-            {problems.map(({ line, reason }) => (
-              <li key={line}>
-                Line {exact(line)}: {reason}
-              </li>
-            ))}
-            {badLines > problems.length && <li>and {exact(badLines - problems.length)} more</li>}
-          </ul>
-        </>
-      )}
-    </div>
-  );
-}
-
-function ImportRows({ site, schema, address, navigate, onHidden }: SectionProps & { onHidden: () => void }) {
+function ImportRows(props: SectionProps) {
+  const { site, schema, settings } = props;
   const { answers, error, isLoaded } = useLive({
     imports: importsQuery(site),
     ...(schema?.dimensions.includes(ACCESS_LOG) && { logs: logsQuery(site) }),
   });
   const logs = readLogs(answers["logs"]);
-  const imports = readImports(answers["imports"]);
+  const counting = readImports(answers["imports"]);
+  const records = listRecords(settings, "import");
+  const listed = records.filter(({ state }) => state !== "undone").reverse();
+  const unrecorded = counting.filter(({ value }) => !records.some(({ eventKind }) => eventKind === value));
+  const isKnown = answers["imports"]?.facts?.complete === true;
   return (
     <>
       <Problems error={error} notice={undefined} reported={answers} />
-      {isLoaded && answers["imports"] && imports.length + logs.length === 0 && (
+      {isLoaded && answers["imports"] && listed.length + unrecorded.length + logs.length === 0 && (
         <p class="setting muted">No import counts for this site.</p>
       )}
-      {imports.map((stored) => {
-        const { value, firstDay, lastDay, count: views } = stored;
-        const range = `${firstDay}..${lastDay}`;
-        return (
-          <Row key={value} name={`${firstDay} to ${lastDay}`} details={[counted(views, "views")]}>
-            <a class="quiet-button" {...linkTo(address, { view: "traffic", range, where: {}, measure: "" }, navigate)}>
-              Show in Traffic
-            </a>
-            <Opener label="Leave this out">
-              {(close) => (
-                <LeaveOutForm
-                  site={site}
-                  selection={{ events: selectImport(stored) }}
-                  example="Wrong file"
-                  onHidden={onHidden}
-                  onClose={close}
-                >
-                  The import of {counted(views, "views")} has one event for each page and day. After leaving it out, you
-                  can import a corrected file.
-                </LeaveOutForm>
-              )}
-            </Opener>
-          </Row>
-        );
+      {listed.map((record) => {
+        const views = counting.find(({ value }) => value === record.eventKind)?.count ?? 0;
+        return <RecordRow key={record.id} {...props} record={record} views={isKnown ? views : undefined} />;
       })}
+      {unrecorded.map((stored) => (
+        <UnrecordedRow key={stored.value} {...props} stored={stored} />
+      ))}
       {logs.map((log) => (
         <LogRow key={log.value} site={site} log={log} />
       ))}
@@ -124,9 +77,76 @@ function ImportRows({ site, schema, address, navigate, onHidden }: SectionProps 
   );
 }
 
+interface RecordProps extends SectionProps {
+  record: OwnerRecord<"import">;
+  /** Views that count now. Undefined until they are known. */
+  views: number | undefined;
+}
+
+function RecordRow({ record, views, ...props }: RecordProps) {
+  const { product, firstDay, lastDay, state } = record;
+  const days = daySpan(firstDay, lastDay);
+  const isStored = state === "stored";
+  const records = listRecords(props.settings, "import");
+  const isReplaced = records
+    .slice(records.indexOf(record) + 1)
+    .some((later) => later.state === "stored" && later.firstDay <= lastDay && firstDay <= later.lastDay);
+  return (
+    <Row name={days} details={[product, describeCounting(record, views, isReplaced), signature(record)]}>
+      {isStored && views !== 0 && <TrafficLink {...props} firstDay={firstDay} lastDay={lastDay} />}
+      <Delete record={record} action="Undo" subject={`the import of ${days}`}>
+        {!isStored
+          ? "Nothing of this import counts, so no number changes. If it is still running, it fails."
+          : views === 0
+            ? "No number changes now, but this import will never count again."
+            : `This takes ${counted(views ?? record.views, "views")} out of all numbers. Imports that it has replaced count again.`}{" "}
+        To bring it back, you must import the file again.
+      </Delete>
+    </Row>
+  );
+}
+
+function describeCounting(record: OwnerRecord<"import">, views: number | undefined, isReplaced: boolean): string {
+  if (record.state === "unfinished") return "not finished: nothing of it counts";
+  const whole = counted(record.views, "views");
+  if (views === undefined || views >= record.views) return whole;
+  if (views > 0) return `${exact(views)} of ${whole} still count`;
+  return isReplaced ? `replaced by a later import: none of its ${whole} count` : `none of its ${whole} count`;
+}
+
+function UnrecordedRow({ stored, ...props }: SectionProps & { stored: StoredImport }) {
+  const { firstDay, lastDay, count: views } = stored;
+  return (
+    <Row name={daySpan(firstDay, lastDay)} details={[counted(views, "views")]}>
+      <TrafficLink {...props} firstDay={firstDay} lastDay={lastDay} />
+      <Opener label="Leave this out">
+        {(close) => (
+          <LeaveOutForm
+            site={props.site}
+            selection={{ events: selectImport(stored) }}
+            example="Wrong file"
+            onClose={close}
+          >
+            The import of {counted(views, "views")} has one event for each page and day.
+          </LeaveOutForm>
+        )}
+      </Opener>
+    </Row>
+  );
+}
+
+function TrafficLink({ address, navigate, firstDay, lastDay }: SectionProps & Record<"firstDay" | "lastDay", string>) {
+  const range = `${firstDay}..${lastDay}`;
+  return (
+    <a class="quiet-button" {...linkTo(address, { view: "traffic", range, where: {}, measure: "" }, navigate)}>
+      Show in Traffic
+    </a>
+  );
+}
+
 function LogRow({ site, log }: { site: string; log: StoredImport }) {
   const { value, firstDay, lastDay, count } = log;
-  const days = firstDay === lastDay ? firstDay : `${firstDay} to ${lastDay}`;
+  const days = daySpan(firstDay, lastDay);
   return (
     <Row name={value} details={["Access log", days, counted(count, "events")]}>
       <Opener label="Leave this out">
