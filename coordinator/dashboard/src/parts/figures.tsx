@@ -31,7 +31,7 @@ interface Props {
 }
 
 export function Figures({ answers, scope, without = [] }: Props) {
-  const { active, totals, ended, usual, goal, goalVersus, goalRevenue } = answers;
+  const { active, totals, ended, importedEnded, usual, goal, goalVersus, goalRevenue } = answers;
   const revenue = readMoney(entries(ifComplete(goalRevenue)), REVENUE);
   const reading = readingMeasure(scope.schema);
   const goalTitle = goalName(goal);
@@ -52,11 +52,14 @@ export function Figures({ answers, scope, without = [] }: Props) {
               several currencies: filter by one
             </Figure>
           );
-        // Earlier periods and the usual have only own views, so this sum has no comparison.
-        if (measure === count && imported > 0)
+        // The usual has only own views, so this sum is compared with one earlier period.
+        if (measure === count && (imported > 0 || importedEnded))
           return (
             <Figure key={measure} id={`total-${measure}`} title={title} value={exact((value ?? 0) + imported)}>
-              {exact(imported)} imported
+              {imported > 0 && <div>{exact(imported)} imported</div>}
+              {ifComplete(totals) && (
+                <EarlierComparison ended={importedEnded} scope={scope} measure={count} count={count} />
+              )}
             </Figure>
           );
         return (
@@ -129,7 +132,11 @@ export function Comparison({ ended, usual, scope, measure, count }: ComparisonPr
       />
     );
   }
-  if (!ifComplete(ended)) return null;
+  return <EarlierComparison ended={ended} scope={scope} measure={measure} count={count} />;
+}
+
+function EarlierComparison({ ended, scope, measure, count }: Omit<ComparisonProps, "usual">) {
+  if (!ifComplete(ended)?.columns.includes(`versus.${count}`)) return null;
   const earlier = figure(ended, `versus.${count}`);
   if (!earlier || !ifComparable(ended))
     return measure === count ? (

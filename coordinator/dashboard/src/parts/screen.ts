@@ -26,7 +26,7 @@ export interface ViewScreen<Settings = unknown> {
   notice: string | undefined;
 }
 
-interface Options {
+export interface ScreenOptions {
   /** Old answers stay only while the site and this text are the same. */
   subject?: string | undefined;
   everyMs?: number | undefined;
@@ -36,7 +36,7 @@ export function useScreen<Settings extends { scope: Scope }>(
   { address, onConnection }: ViewProps,
   settings: Settings,
   ofView: Queries,
-  { subject, everyMs }: Options = {},
+  { subject, everyMs }: ScreenOptions = {},
 ): ViewScreen<Settings> {
   const queries = { ...ofView, ...readerQueries(settings.scope) };
   const live = useLive(queries, address.every || everyMs);

@@ -3,7 +3,7 @@
 import { useMemo, useState } from "preact/hooks";
 import type { Answers } from "../../live";
 import { sortRows } from "../../parts/lists/order";
-import { useScreen } from "../../parts/screen";
+import { useScreenWithImportNotice } from "../../parts/imported";
 import { LAST_MINUTES, type Scope, countOf, countQuery } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { entries, number, text } from "../../answers/answer";
@@ -77,7 +77,7 @@ export function AuthorsView(props: ViewProps) {
   const chosen = dimensions.find((name) => name === address.panels[PANEL]) ?? dimensions[0];
   // The state of the connection needs a stream.
   const queries = chosen ? authorQueries(scope, chosen) : { idle: { ...countQuery(scope), ...LAST_MINUTES } };
-  const screen = useScreen(props, { scope, dimension: chosen }, queries, { everyMs: EVERY_MS });
+  const screen = useScreenWithImportNotice(props, { scope, dimension: chosen }, queries, { everyMs: EVERY_MS });
   const { answers, settings: shown } = screen;
   return (
     <div class={screen.class} data-testid="authors-view">

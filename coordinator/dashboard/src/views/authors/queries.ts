@@ -5,6 +5,7 @@ import { ifComplete } from "../../answers/completeness";
 import type { Answer, Answers, Queries } from "../../live";
 import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
 import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
+import { probeQueries } from "../../queries/imported";
 import { perCount } from "../../text/measures";
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
@@ -25,6 +26,7 @@ export function authorQueries(scope: Scope, dimension: string): Queries {
       isOptional: true,
     },
     ...(goal && { goal: withAllRows({ ...goal, groupBy: [`visit_story.${dimension}`] }) }),
+    ...probeQueries(scope, "range"),
   };
 }
 

@@ -10,7 +10,8 @@ import { AnswerFacts, Gap } from "../../parts/facts";
 import { Comparison, Figure } from "../../parts/figures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { TimeChart } from "../../parts/charts/time-chart";
-import { useScreen } from "../../parts/screen";
+import { useScreenWithImportNotice } from "../../parts/imported";
+import { probeQueries } from "../../queries/imported";
 import type { Scope } from "../../queries";
 import { readStanding } from "../../queries/usual";
 import { useNow } from "../../state/hooks";
@@ -48,7 +49,8 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const queries = goalQueries(asked);
   const table = JSON.stringify(queries["origin"] ?? {});
   const values = unconverted?.table === table ? unconverted.values : [];
-  const screen = useScreen(props, { ...asked, table }, withUnconverted(queries, values), { subject: id, everyMs });
+  const probed = { ...withUnconverted(queries, values), ...probeQueries(scope) };
+  const screen = useScreenWithImportNotice(props, { ...asked, table }, probed, { subject: id, everyMs });
   const { answers, settings: question } = screen;
   // In a fixed order, so that the request stays when two sources swap places.
   const found = unconvertedValues(answers, "origin", question.cards["origin"] ?? "").sort();

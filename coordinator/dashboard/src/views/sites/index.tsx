@@ -2,8 +2,8 @@
 
 import { useMemo } from "preact/hooks";
 import { ifComparable } from "../../answers/completeness";
-import type { Answer, Queries } from "../../live";
-import { useScreen } from "../../parts/screen";
+import type { Queries } from "../../live";
+import { useScreenWithImports } from "../../parts/imported";
 import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { seriesBy, sparkLabel } from "../traffic/url-table";
@@ -22,6 +22,7 @@ import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { listedSites } from "../../state/sites";
 import { readerFilters } from "../../state/readers";
+import { IMPORTS_OF_SITES, addImportedTotals, importsBySite } from "./imported";
 
 /** Maximum number of sites. */
 const MAX_SITES = 200;
@@ -46,13 +47,20 @@ function queriesOf(scope: Scope): Queries {
 export function SitesView(props: ViewProps) {
   const { address, schema, sites, navigate } = props;
   const scope = useScope(address, schema);
-  const screen = useScreen(props, { scope }, queriesOf(scope));
+  const screen = useScreenWithImports(IMPORTS_OF_SITES, props, { scope }, queriesOf(scope));
   const read = screen.settings.scope;
-  const { totals, steps, active, ended } = screen.answers;
+  const { totals, steps, active, ended, siteDays, siteVersus } = screen.answers;
   const count = countOf(read);
   const { words, versusLabel } = read.range;
-  const lines = useMemo(() => seriesBy(["site"], steps, count, read.range), [steps, read]);
-  const [activeOf, endedOf, totalOf] = [active, ifComparable(ended), totals].map(bySite) as [Sites, Sites, Sites];
+  const imports = useMemo(() => importsBySite({ siteDays, siteVersus }), [siteDays, siteVersus]);
+  const lines = useMemo(() => {
+    const inDays = { ...read.range, granularity: "1d" as const };
+    const imported = [...imports.values()].flatMap(({ days }) => [...seriesBy(["site"], days, count, inDays)]);
+    return new Map([...seriesBy(["site"], steps, count, read.range), ...imported]);
+  }, [steps, imports, read]);
+  const rows = addImportedTotals(totals, imports);
+  const endedRows = entries(ifComparable(ended)).filter((row) => `versus.${count}` in row);
+  const [activeOf, endedOf, totalOf] = [entries(active), endedRows, rows].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
   const { sorted, head } = useOrder(
     listedSites(names),
@@ -66,14 +74,15 @@ export function SitesView(props: ViewProps) {
         <span class="muted wide-only">{words}</span>
         <SortButton title="Name" {...head("name")} />
         <SortButton title={measureTitle(count)} {...head("size")} />
-        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => entries(totals)} />
+        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} />
       </div>
       <Problems {...screen} />
       <ul class="sites" {...useArrowKeys()}>
         {totals &&
           sorted.map((site) => {
             const line = lines.get(site);
-            const compared = endedOf.get(site);
+            const imported = imports.get(site);
+            const compared = imported ? imported.compared : endedOf.get(site);
             const visitors = active ? exact(number(activeOf.get(site)?.["active"]) ?? 0) : NONE;
             const total = exact(number(totalOf.get(site)?.[count]) ?? 0);
             const change = {
@@ -109,6 +118,7 @@ export function SitesView(props: ViewProps) {
                         total,
                         read.audience === "bots" ? "requests of bots" : measureTitle(count).toLowerCase(),
                       )}
+                      {imported?.days && <span class="muted">, {exact(imported.views)} imported</span>}
                     </span>
                     {compared && (
                       <Trend
@@ -132,6 +142,6 @@ export function SitesView(props: ViewProps) {
 
 type Sites = Map<string, Entry>;
 
-function bySite(answer: Answer | undefined): Sites {
-  return new Map(entries(answer).map((row) => [text(row, "site"), row]));
+function bySite(rows: Entry[]): Sites {
+  return new Map(rows.map((row) => [text(row, "site"), row]));
 }

@@ -16,7 +16,8 @@ import { useScope } from "../../queries/scope";
 import { topPageQueries } from "./page-orders";
 import { searchQueries } from "./search";
 import { EarlierPages, UrlPanel } from "./url-panel";
-import { useScreenWithImports } from "./imported";
+import { useScreenWithImports } from "../../parts/imported";
+import { IMPORTS_OF_PAGES } from "../../queries/imported";
 import { Reason } from "../../parts/usual/reason";
 
 function goalQueries(scope: Scope): Queries {
@@ -34,7 +35,7 @@ export function TrafficView(props: ViewProps) {
   const { site, all, search } = address;
   const scope = useScope(address, schema);
   const panels = usePanels(scope);
-  const screen = useScreenWithImports(props, panels, {
+  const screen = useScreenWithImports(IMPORTS_OF_PAGES, props, panels, {
     ...overviewQueries(scope),
     ...(canHaveUsual(scope.range) && { why: versusUsual(countQuery(scope), WHY) }),
     ...(all ? searchQueries(scopeOfUrls(scope), search) : topPageQueries(scopeOfUrls(scope))),

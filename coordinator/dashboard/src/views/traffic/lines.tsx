@@ -3,6 +3,7 @@
 import { useMemo, useState } from "preact/hooks";
 import { type Entry, entries, seconds } from "../../answers/answer";
 import { mixesCurrencies } from "../../answers/money";
+import { ifComparable } from "../../answers/completeness";
 import { everyStep, seriesOf } from "../../answers/series";
 import { Export } from "../../export/export";
 import type { Answer, Answers } from "../../live";
@@ -15,7 +16,15 @@ import { lacksUsual } from "../../queries/usual";
 import { type Navigate, useNow } from "../../state/hooks";
 import { useLogNames } from "../../parts/log-names";
 import { useNotes } from "../../state/notes";
-import { type Granularity, type Range, STEP_SECONDS, neighbourOf, rangeOf, todayOf } from "../../state/ranges";
+import {
+  type Granularity,
+  type Range,
+  STEP_SECONDS,
+  lengthInDays,
+  neighbourOf,
+  rangeOf,
+  todayOf,
+} from "../../state/ranges";
 import { IMPORTED_VIEWS, isAdditive, offeredMeasuresOf } from "../../state/schema";
 import { useSharedLink } from "../../state/shared-link";
 import { titleFor } from "../../text/measures";
@@ -27,6 +36,8 @@ import { stepLabel } from "../../text/format";
 /** A small laptop shows the first stories below it. */
 const CHART_HEIGHT = 150;
 const PAGE_CHART_HEIGHT = 230;
+const IMPORTED_RANGE = "Imported days have only the views of pages. All other numbers begin with the first own view.";
+const IMPORTED_EARLIER = "The earlier period has imported days, so only the views of whole days are compared.";
 
 interface Props {
   answer: Answer | undefined;
@@ -35,6 +46,7 @@ interface Props {
   showsEarlier?: boolean;
   /** True if the answer has days, with own and imported views. */
   hasImports?: boolean;
+  importNote?: string;
   /** Steps of the answer and start of the chart in Unix seconds, if they are not those of the range. */
   granularity?: Granularity | undefined;
   since?: number | undefined;
@@ -43,9 +55,16 @@ interface Props {
 }
 
 /** Returns the properties of the card that come from the answers of the view. */
-export function lineAnswers({ series, earlier, ended, usual, usualSteps, imported }: Answers, scope: Scope) {
-  if (imported && scope.measure === countOf(scope))
-    return { answer: imported, hasImports: true, granularity: "1d" as const };
+export function lineAnswers(answers: Answers, scope: Scope) {
+  const { series, earlier, ended, usual, usualSteps, imported, importedEarlier, ownDays } = answers;
+  if (imported || importedEarlier) {
+    const importNote = imported ? IMPORTED_RANGE : IMPORTED_EARLIER;
+    // A single day of own views keeps its hours.
+    if (scope.measure !== countOf(scope) || (!imported && lengthInDays(scope.range) === 1))
+      return { answer: series, importNote };
+    const days = { answer: ownDays, granularity: "1d" as const, hasImports: imported !== undefined, importNote };
+    return { ...days, earlier: ifComparable(importedEarlier), showsEarlier: true };
+  }
   const showsEarlier = lacksUsual(scope.range, usual, countOf(scope)) && !ended?.facts?.versusHardlyCounted;
   return { answer: series, earlier, usual: usualSteps, showsEarlier };
 }
@@ -57,6 +76,7 @@ export const Lines = memo(
     usual,
     showsEarlier = false,
     hasImports = false,
+    importNote,
     scope,
     granularity = scope.range.granularity,
     since,
@@ -132,11 +152,7 @@ export const Lines = memo(
           notes={shown}
           navigate={navigate}
         />
-        {hasImports && (
-          <p class="imported-note">
-            Imported days have only the views of pages. All other numbers begin with the first own view.
-          </p>
-        )}
+        {importNote && <p class="imported-note">{importNote}</p>}
         <NoteList {...notes} isEditor={isEditor} shown={shown} isAdding={isAdding} onAdded={() => setAdding(false)} />
       </section>
     );

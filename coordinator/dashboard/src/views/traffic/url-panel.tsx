@@ -4,7 +4,7 @@ import { useEffect, useMemo, useState } from "preact/hooks";
 import { text } from "../../answers/answer";
 import { Export, SaveAll, moreRows } from "../../export/export";
 import type { SheetOptions } from "../../export/spreadsheet";
-import type { Answers } from "../../live";
+import type { Answer, Answers } from "../../live";
 import { Gap } from "../../parts/facts";
 import { Tabs } from "../../parts/tabs";
 import { pageColumns, pageOf } from "../../queries/pages";
@@ -20,6 +20,7 @@ import { MAX_HEADLINE_PAGES, allUrlsQuery, foundPages, isFound, searchQueries } 
 import { OtherPageList, pageAddress, useOtherPages } from "./other-pages";
 import { SearchField } from "./search-field";
 import { UrlTable } from "./url-table";
+import { withImportColumn } from "../../queries/imported";
 import { IMPORTED_VIEWS } from "../../state/schema";
 
 /** Letters of a search in the name of a file, which needs room for its dates. */
@@ -46,9 +47,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const rows = () => (all ? found : orderedPages(scope, answers));
   const more = moreRows(all || order === "top" ? answer : undefined, () => {
     const query = allUrlsQuery(scope, all ? search : "");
-    // These rows come straight from the server, so own and imported views stay apart.
-    const imported = answers["imported"] ? [IMPORTED_VIEWS] : [];
-    return { ...query, measures: [...new Set([...query.measures, ...imported])] };
+    return answers["imported"] ? withImportColumn(query) : query;
   });
   const byHeadline = more && found.filter((row) => !isFound(text(row, "url"), scope, search));
   const name =
@@ -116,6 +115,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
         />
       </div>
       <Gap answer={all ? allUrls : urls} />
+      {answers["imported"] && <WithoutImports list={all ? allUrls : urls} />}
       {all && more && (
         <p class="nothing" data-testid="cut">
           These are the first {exact(found.length)} pages. There are more: search for them, or{" "}
@@ -149,7 +149,8 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
 }
 
 /** Card with the top pages of the chosen comparison. Each day has stories of its own, so it has a list of its own. */
-export function EarlierPages({ answers: { earlierUrls: urls }, address, scope, navigate }: Omit<Props, "sites">) {
+export function EarlierPages({ answers, address, scope, navigate }: Omit<Props, "sites">) {
+  const { earlierUrls: urls, importedEnded } = answers;
   const earlier = earlierScope(scope);
   if (!earlier || !urls) return null;
   const title = `Top pages, ${earlier.range.label}`;
@@ -160,6 +161,7 @@ export function EarlierPages({ answers: { earlierUrls: urls }, address, scope, n
         <Export name="Earlier pages" scope={earlier} rows={() => orderedPages(earlier, { urls })} />
       </div>
       <Gap answer={urls} />
+      {importedEnded && <WithoutImports list={urls} />}
       <UrlTable
         answers={{ urls }}
         address={{ ...address, range: earlier.range.name }}
@@ -168,6 +170,11 @@ export function EarlierPages({ answers: { earlierUrls: urls }, address, scope, n
       />
     </section>
   );
+}
+
+function WithoutImports({ list }: { list: Answer | undefined }) {
+  if (!list || list.columns.includes(IMPORTED_VIEWS)) return null;
+  return <p class="imported-note">Imported days are not included in this list.</p>;
 }
 
 /** Returns the columns of a file whose numbers cover recent minutes instead of the range. */

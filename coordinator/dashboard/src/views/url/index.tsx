@@ -31,7 +31,8 @@ import { during } from "../../state/ranges";
 import { MoveForm } from "../../parts/changes/move";
 import { Opener } from "../../parts/changes/opener";
 import { useIsOwner } from "../../state/settings";
-import { useScreenWithImports } from "../traffic/imported";
+import { useScreenWithImports } from "../../parts/imported";
+import { IMPORTS_OF_PAGES } from "../../queries/imported";
 
 const ROWS = 5;
 
@@ -76,7 +77,7 @@ export function UrlView(props: ViewProps) {
     ...storyLineQueries(scope),
     ...detailQueries(scope, panels.opened),
   };
-  const screen = useScreenWithImports(props, { ...panels, sharesTotals }, queries, url);
+  const screen = useScreenWithImports(IMPORTS_OF_PAGES, props, { ...panels, sharesTotals }, queries, { subject: url });
   const { settings } = screen;
   const answers: Answers = {
     ...screen.answers,
@@ -101,7 +102,7 @@ export function UrlView(props: ViewProps) {
   // A story has one yardstick: other stories at its age.
   const figures = {
     ...answers,
-    ...(isStory && { ended: undefined, usual: undefined }),
+    ...(isStory && { ended: undefined, importedEnded: undefined, usual: undefined }),
     ...(!isCredited && { goal: undefined }),
   };
   return (

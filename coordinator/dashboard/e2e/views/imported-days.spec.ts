@@ -1,0 +1,130 @@
+// Each figure and comparison that covers an imported day includes it, or says that it does not.
+
+import { readFileSync } from "node:fs";
+import { type Locator, type Page, expect, test } from "@playwright/test";
+import { type Event, SITE, TestCluster } from "../support/cluster";
+import { saveCsv, useAssets } from "../support/dashboard";
+import { AT_NOON, localDate } from "../support/noon";
+
+const DAY_MS = 86_400_000;
+const OTHER_SITE = "other.example";
+/** Has 292 own views. */
+const WEEK = `${localDate(7)}..${localDate(1)}`;
+/** Has five imported days with 540 views, and then 44 own views. */
+const WEEK_BEFORE = `${localDate(14)}..${localDate(8)}`;
+const NOT_INCLUDED = "Imported days are not included here.";
+const NOT_COMPARED = "The earlier period has imported days. They are not included here";
+
+let cluster: TestCluster;
+
+function views(daysAgo: number, count: number, site = SITE): Event[] {
+  const time = Date.now() - daysAgo * DAY_MS;
+  const dimensions = { country: "DE", author: "Ann", visit_source: "Google" };
+  return Array.from({ length: count }, (_, at) => ({ site, url: "/mug", visitor: `v${at}`, time, dimensions }));
+}
+
+/** Returns the events of an import. A cluster without owners has no upload. */
+function importedViews(site: string, days: number[], pages: Record<string, number>): Event[] {
+  return days.flatMap((daysAgo) =>
+    Object.entries(pages).map(([url, imported_views]) => ({
+      site,
+      url,
+      kind: "imported",
+      time: Date.now() - daysAgo * DAY_MS,
+      values: { imported_views },
+    })),
+  );
+}
+
+test.beforeAll(async () => {
+  cluster = await TestCluster.single(...AT_NOON, "--accept-late", "30d");
+  await cluster.send([
+    // The last of these days also has own views, so its imported ones must not count.
+    ...importedViews(SITE, [14, 13, 12, 11, 10, 9], { "/mug": 16, "/plate": 60, "/(no-page)": 32 }),
+    ...[22, 22, 42, 42, 42, 42, 42, 42, 40].flatMap((count, at) => views(9 - at, count)),
+    ...importedViews(OTHER_SITE, [8, 7], { "/cup": 5 }),
+    ...views(0, 3, OTHER_SITE),
+  ]);
+  const body = JSON.stringify({ name: "Mugs", url: "/mug" });
+  expect((await fetch(cluster.url(`/v1/goals?site=${SITE}`), { method: "POST", body })).ok).toBe(true);
+});
+test.afterAll(() => cluster.end());
+test.beforeEach(({ page }) => useAssets(page));
+
+async function open(page: Page, view: string, site = SITE): Promise<void> {
+  await page.goto(cluster.url(`/?site=${site}&view=${view}`));
+}
+
+function belowFigure(page: Page, measure: string): Locator {
+  return page.locator(`[data-testid=total-${measure}] + dd`);
+}
+
+async function expectPages(list: Locator): Promise<void> {
+  await expect(list.getByTestId("url-link")).toHaveText(["/plate", "/mug"]);
+  await expect(list.getByTestId("views")).toHaveText(["300", "124"]);
+}
+
+test("a week is compared with the views that Traffic shows for the partly imported week before", async ({ page }) => {
+  await open(page, `traffic&range=${WEEK_BEFORE}`);
+  await expect(page.getByTestId("total-views")).toHaveText("584");
+  await expect(belowFigure(page, "views")).toContainText("540 imported");
+  await expectPages(page.getByTestId("table-url"));
+  await page.getByRole("button", { name: "All pages", exact: true }).click();
+  await expect(page.getByRole("heading", { name: "All pages 2" })).toBeVisible();
+
+  await open(page, `traffic&range=${WEEK}`);
+  await expect(belowFigure(page, "views").getByTitle("292, and 584 a week before")).toContainText("50%");
+  await expect(belowFigure(page, "visitors")).toBeEmpty();
+  await expect(page.locator(".chart-legend")).toContainText("A week before");
+  await expect(page.getByTestId("chart")).toContainText("only the views of whole days are compared");
+
+  await open(page, `traffic&range=${WEEK}&measure=visitors`);
+  await expect(page.getByTestId("chart")).toContainText("only the views of whole days are compared");
+  await expect(page.locator(".chart-legend")).not.toContainText("A week before");
+
+  await open(page, `traffic&range=${WEEK}&versus=week`);
+  await expect(belowFigure(page, "views")).toContainText("from 584");
+  await expectPages(page.getByTestId("earlier-pages"));
+  await expect(page.locator(".change")).toHaveCount(1);
+
+  await open(page, `url&url=/mug&range=${WEEK}`);
+  await expect(belowFigure(page, "views").getByTitle("292, and 124 a week before")).toBeVisible();
+});
+
+test("Sites includes imported days in its totals, trends and file", async ({ page }) => {
+  const card = page.locator(`[data-site="${SITE}"]`);
+  await open(page, `sites&range=${WEEK}`);
+  await expect(card.getByTitle("292, and 584 a week before")).toBeVisible();
+  await expect(page.locator(`[data-site="${OTHER_SITE}"]`)).toContainText("5 views, 5 imported");
+
+  await open(page, `sites&range=${WEEK_BEFORE}`);
+  await expect(card).toContainText("584 views, 540 imported");
+  await expect(card.getByRole("img")).toHaveAttribute("aria-label", "Highest 108, latest 22");
+  const file = await saveCsv(page, "Sites");
+  expect(readFileSync(await file.path(), "utf8")).toContain(`${SITE},584,22,540`);
+});
+
+test("a view without imported days says so, and compares nothing with them", async ({ page }) => {
+  const notice = page.getByTestId("untold");
+  for (const view of ["authors", "goals", "traffic&where.country=DE", "sites&where.country=DE"]) {
+    await open(page, `${view}&range=${WEEK_BEFORE}`);
+    await expect(notice, view).toContainText(NOT_INCLUDED);
+  }
+  await open(page, `traffic&range=${WEEK_BEFORE}`, "*");
+  await expect(notice).toContainText(NOT_INCLUDED);
+
+  for (const [view, site] of [
+    [`traffic&where.country=DE&range=${WEEK}&versus=week`, SITE],
+    [`goals&range=${WEEK}`, SITE],
+    ["traffic&range=today", OTHER_SITE],
+    ["traffic&range=24h", OTHER_SITE],
+  ] as const) {
+    await open(page, view, site);
+    await expect(notice, view).toContainText(NOT_COMPARED);
+    await expect(page.locator(".change"), view).toHaveCount(0);
+  }
+
+  await open(page, `authors&range=${WEEK}`);
+  await expect(page.getByTestId("author-row")).toContainText("292");
+  await expect(notice).toHaveCount(0);
+});
