@@ -78,6 +78,10 @@ test("a week is compared with the views that Traffic shows for the partly import
   await expect(page.locator(".chart-legend")).toContainText("A week before");
   await expect(page.getByTestId("chart")).toContainText("only the views of whole days are compared");
 
+  // Today is left out of both periods.
+  await open(page, "traffic&range=7d");
+  await expect(belowFigure(page, "views").getByTitle("250, and 476 a week before")).toBeVisible();
+
   await open(page, `traffic&range=${WEEK}&measure=visitors`);
   await expect(page.getByTestId("chart")).toContainText("only the views of whole days are compared");
   await expect(page.locator(".chart-legend")).not.toContainText("A week before");
@@ -102,6 +106,11 @@ test("Sites includes imported days in its totals, trends and file", async ({ pag
   await expect(card.getByRole("img")).toHaveAttribute("aria-label", "Highest 108, latest 22");
   const file = await saveCsv(page, "Sites");
   expect(readFileSync(await file.path(), "utf8")).toContain(`${SITE},584,22,540`);
+
+  // Only the other site has an imported day a week before yesterday.
+  await open(page, "sites&range=yesterday&where.country=DE");
+  await expect(page.getByTestId("untold")).toContainText(NOT_COMPARED);
+  await expect(card.getByTitle("40, and 22 a week before")).toBeVisible();
 });
 
 test("a view without imported days says so, and compares nothing with them", async ({ page }) => {

@@ -8,6 +8,11 @@ import { type ImportEnds, type ImportPlan, PROBES, probeNotice } from "../querie
 import type { ViewProps } from "./problems";
 import { type ScreenOptions, type ViewScreen, useScreen } from "./screen";
 
+interface Options extends ScreenOptions {
+  /** True if the view itself takes out the comparisons that its probe rules out. */
+  keepsComparisons?: boolean;
+}
+
 function periodKey({ site, range }: Scope): string {
   return `${site} ${range.from} ${range.to} ${range.beside?.name}`;
 }
@@ -18,7 +23,7 @@ export function useScreenWithImports<Settings extends { scope: Scope }>(
   props: ViewProps,
   settings: Settings,
   queries: Queries,
-  options?: ScreenOptions,
+  options?: Options,
 ): ViewScreen<Settings> {
   const [known, setKnown] = useState<{ period: string; ends: ImportEnds }>();
   const ends = known?.period === periodKey(settings.scope) ? known.ends : undefined;
@@ -38,12 +43,12 @@ export function useScreenWithImportNotice<Settings extends { scope: Scope }>(
   props: ViewProps,
   settings: Settings,
   queries: Queries,
-  options?: ScreenOptions,
+  options?: Options,
 ): ViewScreen<Settings> {
   const screen = useScreen(props, settings, queries, options);
   const notice = probeNotice(screen.answers);
   const answers = useMemo(
-    () => (notice === undefined ? screen.answers : withoutComparisons(screen.answers)),
+    () => (notice === undefined || options?.keepsComparisons ? screen.answers : withoutComparisons(screen.answers)),
     [Object.keys(screen.answers).join(), ...Object.values(screen.answers)],
   );
   // An import can change any day, so a probe has gaps that the numbers of the view do not have.

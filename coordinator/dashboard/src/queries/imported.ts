@@ -100,10 +100,10 @@ export function probeQueries(scope: Scope, periods: "range" | "both" = "both"): 
 
 /** Returns the notice about the imported days that a probe has found. */
 export function probeNotice({ importProbe, earlierImportProbe }: Answers): string | undefined {
-  if (figure(importProbe, IMPORTED_VIEWS))
+  if (sum(entries(importProbe), IMPORTED_VIEWS))
     return "Imported days are not included here. They have only views, by site, page and whole day.";
-  if (figure(importProbe, VERSUS + IMPORTED_VIEWS) || figure(earlierImportProbe, IMPORTED_VIEWS))
-    return "The earlier period has imported days. They are not included here, so nothing is compared.";
+  if (sum(entries(importProbe), VERSUS + IMPORTED_VIEWS) + sum(entries(earlierImportProbe), IMPORTED_VIEWS))
+    return "The earlier period has imported days. They are not included here, so that period is not compared.";
   return undefined;
 }
 

@@ -7,6 +7,7 @@ import type { Answer, Answers, Queries } from "../../live";
 import type { Scope } from "../../queries";
 import {
   type ImportPlan,
+  PROBES,
   comparedDays,
   fitsImports,
   hasImportedViews,
@@ -23,12 +24,17 @@ function canShowImports(scope: Scope): boolean {
 export const IMPORTS_OF_SITES: ImportPlan = {
   findEnds: (_, answers) => (hasImportedViews(answers) ? {} : undefined),
   addQueries(scope, ofView, ends) {
+    const { totals } = ofView;
     const compared = comparedDays(scope.range);
-    if (!canShowImports(scope) || !compared || !ofView["totals"])
-      return { ...ofView, ...probeQueries({ ...scope, site: "*" }) };
+    if (!totals) return ofView;
+    if (!canShowImports(scope) || !compared) {
+      const probes = Object.entries(probeQueries(scope));
+      const bySite = probes.map(([name, probe]) => [name, { ...totals, filters: [], ...probe, site: "*" }]);
+      return { ...ofView, ...Object.fromEntries(bySite) };
+    }
     const queries: Queries = withImportMeasure(ofView);
     if (!ends) return queries;
-    const days = { ...ofView["totals"], granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
+    const days = { ...totals, granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
     return { ...queries, siteDays: days, siteVersus: { ...days, ...compared } };
   },
   addAnswers: (answers) => answers,
@@ -45,9 +51,7 @@ export interface SiteImports {
 /** Returns the sites whose range or earlier period has imported days. */
 export function importsBySite({ siteDays, siteVersus }: Answers): Map<string, SiteImports> {
   const sites = new Map<string, SiteImports>();
-  const rows = [siteDays, siteVersus].flatMap(entries);
-  const named = rows.filter((row) => row[IMPORTED_VIEWS] || row[VERSUS + IMPORTED_VIEWS]);
-  for (const site of new Set(named.map((row) => text(row, "site")))) {
+  for (const site of sitesWithImports([siteDays, siteVersus])) {
     const { imported, importedEnded } = withImportAnswers({
       siteDays: ofSite(siteDays, site),
       siteVersus: ofSite(siteVersus, site),
@@ -61,6 +65,16 @@ export function importsBySite({ siteDays, siteVersus }: Answers): Map<string, Si
     });
   }
   return sites;
+}
+
+/** Returns the sites whose imported days the view leaves out. */
+export function probedSites(answers: Answers): Set<string> {
+  return sitesWithImports(PROBES.map((name) => answers[name]));
+}
+
+function sitesWithImports(answers: (Answer | undefined)[]): Set<string> {
+  const rows = answers.flatMap(entries).filter((row) => row[IMPORTED_VIEWS] || row[VERSUS + IMPORTED_VIEWS]);
+  return new Set(rows.map((row) => text(row, "site")));
 }
 
 function ofSite(answer: Answer | undefined, site: string): Answer | undefined {

@@ -22,7 +22,7 @@ import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { listedSites } from "../../state/sites";
 import { readerFilters } from "../../state/readers";
-import { IMPORTS_OF_SITES, addImportedTotals, importsBySite } from "./imported";
+import { IMPORTS_OF_SITES, addImportedTotals, importsBySite, probedSites } from "./imported";
 
 /** Maximum number of sites. */
 const MAX_SITES = 200;
@@ -47,7 +47,7 @@ function queriesOf(scope: Scope): Queries {
 export function SitesView(props: ViewProps) {
   const { address, schema, sites, navigate } = props;
   const scope = useScope(address, schema);
-  const screen = useScreenWithImports(IMPORTS_OF_SITES, props, { scope }, queriesOf(scope));
+  const screen = useScreenWithImports(IMPORTS_OF_SITES, props, { scope }, queriesOf(scope), { keepsComparisons: true });
   const read = screen.settings.scope;
   const { totals, steps, active, ended, siteDays, siteVersus } = screen.answers;
   const count = countOf(read);
@@ -59,7 +59,8 @@ export function SitesView(props: ViewProps) {
     return new Map([...seriesBy(["site"], steps, count, read.range), ...imported]);
   }, [steps, imports, read]);
   const rows = addImportedTotals(totals, imports);
-  const endedRows = entries(ifComparable(ended)).filter((row) => `versus.${count}` in row);
+  const probed = probedSites(screen.answers);
+  const endedRows = entries(ifComparable(ended)).filter((row) => !probed.has(text(row, "site")));
   const [activeOf, endedOf, totalOf] = [entries(active), endedRows, rows].map(bySite) as [Sites, Sites, Sites];
   const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
   const { sorted, head } = useOrder(
