@@ -100,16 +100,15 @@ test("a file with two tables asks for one, and another table resets the columns"
   const table = page.getByRole("combobox", { name: "Table" });
   await button(page, "Import a file").click();
   await chooseFile(page, [
-    ...["# All users", "date,page,views,hits", `${localDate(3)},/mug,90,900`, ""],
+    ...["# Readers", "date,page,views,hits", `${localDate(3)},/mug,90,900`, ""],
     ...["# Buyers", "date,page,views", `${localDate(3)},/mug,7`],
   ]);
-  await expect(table).toBeVisible();
+  await expect(table).toHaveValue("");
   await expect(button(page, "Import")).toBeDisabled();
-  const [, first = "", second = ""] = await table.getByRole("option").allTextContents();
-  await table.selectOption(first);
+  await table.selectOption("Readers");
   await page.getByLabel("Column of views").selectOption("hits");
   await expect(preview).toContainText("900 views");
-  await table.selectOption(second);
+  await table.selectOption("Buyers");
   await expect(preview).toContainText("7 views");
   await expect(page.getByLabel("Column of views")).toHaveValue("views");
 });

@@ -135,7 +135,7 @@ function LayoutFields({ layout, choice, onChoose }: LayoutProps) {
   const hasColumns = table === layout.table && layout.columns.length > 0;
   return (
     <div class="import-layout">
-      {layout.tables.length > 1 && (
+      {layout.tables.length > 0 && (
         <div class="whole">
           <NameField label="Table" names={layout.tables} value={table} onChoose={(table) => onChoose({ table })} />
         </div>
