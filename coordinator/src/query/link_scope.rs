@@ -15,6 +15,7 @@ use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, READING, Schema};
 use tidemark_model::data::time::Granularity;
 use tidemark_model::data::web::canonical;
+use tidemark_model::owner::import::IMPORTED_VIEWS;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::stories::counts::PageCount;
@@ -107,6 +108,11 @@ pub(crate) fn restrict<'a>(
         return Ok(Cow::Borrowed(query));
     };
     caller.may(Scope::Query, &canonical::site(&query.site).map_err(|_| Forbidden::Site)?)?;
+    // The dashboard says if a range has imported days. Their pages may be private ones, so only the total is shown.
+    let is_total = query.group_by.is_empty() && query.filters.is_empty();
+    if is_total && matches!(&query.measures[..], [name] if scope.shows_imported_total(name, schema)) {
+        return Ok(Cow::Borrowed(query));
+    }
     let mut query = query.clone();
     if let Some(filter) = filter(caller)
         && !query.filters.contains(&filter)
@@ -131,14 +137,16 @@ pub(crate) fn check_steps(wire: &v1::Query, query: &Query) -> Result<(), QueryEr
     if let Some(Mode::Share(earlier)) = Mode::parse(&wire.versus)? {
         range = range.min(earlier);
     }
-    // A range without steps is one step. The dashboard's lists of active readers and of half an hour keep their filters.
-    match query.granularity {
-        Granularity::FiveMinutes => fields.extend(filtered),
-        _ if query.active_from().is_some() => fields.extend(filtered.filter(|&name| name == "url")),
-        Granularity::All if range < Duration::from_secs(1_800) => fields.extend(filtered),
-        Granularity::All if range < Duration::from_secs(3_600) => {}
-        _ => return Ok(()),
+    // A range without steps is one step.
+    let is_short = match query.granularity {
+        Granularity::FiveMinutes => true,
+        Granularity::All => range < Duration::from_secs(3_600),
+        _ => false,
+    };
+    if !is_short && query.active_from().is_none() {
+        return Ok(());
     }
+    fields.extend(filtered);
     match fields.iter().find(|name| OF_FEW_READERS.contains(name)) {
         Some(name) if fields.contains(&"url") => Err(QueryError::new(
             "granularity",
@@ -170,6 +178,10 @@ impl LinkScope {
     fn shows_dimension(self, name: &str) -> bool {
         // The previous page may be that of another author.
         DIMENSIONS.contains(&name) || (name == PREVIOUS_URL && self == Self::WholeSite)
+    }
+
+    fn shows_imported_total(self, measure: &str, schema: &Schema) -> bool {
+        self == Self::WholeSite && measure == IMPORTED_VIEWS && is_default(measure, schema)
     }
 
     fn shows_field(self, name: &str, schema: &Schema) -> bool {
@@ -215,7 +227,9 @@ impl LinkScope {
 
     pub(crate) fn redact_description(self, description: &mut v1::Description, schema: &Schema) {
         description.dimensions.retain(|name| self.shows_dimension(name));
-        description.measures.retain(|measure| shows_measure(&measure.name, schema));
+        description.measures.retain(|measure| {
+            shows_measure(&measure.name, schema) || self.shows_imported_total(&measure.name, schema)
+        });
         description.page_facts.retain(|name| self.shows_field(name, schema));
         description.goal_measures.clear();
     }
@@ -264,11 +278,14 @@ fn shows_measure(name: &str, schema: &Schema) -> bool {
     }
 }
 
-/// An operator may give a listed name another meaning.
 fn is_listed_default(name: &str, schema: &Schema) -> bool {
+    MEASURES.contains(&name) && is_default(name, schema)
+}
+
+/// An operator may give a listed name another meaning.
+fn is_default(name: &str, schema: &Schema) -> bool {
     static DEFAULTS: LazyLock<Schema> = LazyLock::new(Schema::default);
-    MEASURES.contains(&name)
-        && schema.measure(name).is_some_and(|measure| DEFAULTS.measure(name) == Some(measure))
+    schema.measure(name).is_some_and(|measure| DEFAULTS.measure(name) == Some(measure))
 }
 
 fn not_shared(field: &str, name: &str) -> QueryError {

@@ -336,7 +336,7 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
     assert_eq!([&third["replacedViews"], &owner.total("imported_views").await], [90, 95]);
     for (undone, views) in [(&second, 95), (&third, 9_000), (&first, 0)] {
         assert_eq!(owner.delete(undone).await, 204);
-        assert_eq!(owner.total("imported_views").await, views);
+        assert_eq!(owner.total("imported_views").await.as_u64().unwrap_or(0), views);
     }
     assert_eq!([&import(9_000).await["stored"], &owner.total("imported_views").await], [1, 9_000]);
 }

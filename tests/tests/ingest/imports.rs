@@ -92,6 +92,10 @@ impl World {
         for (bytes, file) in state {
             fs::write(file, bytes).unwrap();
         }
+        let store = self.cluster.history();
+        for shared in store.list("logs").await.unwrap() {
+            store.delete(&shared.path).await.unwrap();
+        }
     }
 
     /// Imports a copy of the log as the command does on a machine that has never seen it. Returns the key for visitors.

@@ -86,8 +86,12 @@ pub fn put(
     if matches!((&record.content, old), (Some(Content::Removal(_)), _) | (Some(Content::Site(_)), None)) {
         author.check(version, &[ALL_SITES.to_owned()])?;
     }
-    if let Some(Content::Site(site)) = &record.content {
-        import::check_timezone(version, only_site(&record), &site.timezone)?;
+    if let Some(Content::Site(v1::AddedSite { timezone, .. })) = &record.content
+        && timezone.parse().is_ok_and(|zone| !import::fit_timezone(version, only_site(&record), &zone))
+    {
+        return Err(Refusal::Conflict(format!(
+            "imported days would get other dates in {timezone}: undo the imports, change the time zone, and import the files again"
+        )));
     }
     if let Some(old) = old {
         // The refusal must not name the other sites of a person.
@@ -147,7 +151,7 @@ fn check_receivers(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Resu
     Ok(())
 }
 
-pub(super) fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
+fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
     let (plural, most) = limit(added);
     for site in &added.sites {
         let records = version.records.iter().filter(|record| record.sites.contains(site));
@@ -210,6 +214,44 @@ pub fn delete(
     }
     end_orphaned_invitations(version);
     Ok(Some(record))
+}
+
+/// Adds the record of an import whose events are still to be sent, and returns its number.
+///
+/// `number` and `replaces` of the record follow from stored events. The site's other records raise and extend them.
+///
+/// # Errors
+/// If the site has too many imports.
+pub fn begin_import(version: &mut v1::OwnerSettings, mut record: v1::OwnerRecord) -> Result<u32, Refusal> {
+    let site = only_site(&record).to_owned();
+    let Some(Content::Import(new)) = &mut record.content else { unreachable!("the record has an import") };
+    for earlier in import::imports(version, &site) {
+        new.number = new.number.max(earlier.number.saturating_add(1));
+        if earlier.from_ms < new.to_ms && new.from_ms < earlier.to_ms {
+            new.replaces.push(earlier.number);
+        }
+    }
+    new.replaces.sort_unstable();
+    new.replaces.dedup();
+    let number = new.number;
+    record.id = import::record_id(&site, number);
+    version.records.push(record.clone());
+    check_limits(version, &record).map(|()| number)
+}
+
+/// Lets an import count, once all its events are acknowledged.
+///
+/// # Errors
+/// If it was undone meanwhile.
+pub fn finish_import(version: &mut v1::OwnerSettings, id: &str) -> Result<(), Refusal> {
+    match version.records.iter_mut().find(|record| record.id == id).and_then(|record| record.content.as_mut())
+    {
+        Some(Content::Import(import)) if import.state() != v1::ImportState::Undone => {
+            import.set_state(v1::ImportState::Stored);
+            Ok(())
+        }
+        _ => Err(Refusal::Conflict("the import was undone while it was stored: repeat it".to_owned())),
+    }
 }
 
 /// Returns true for a token or mail that a person has made, and that works.

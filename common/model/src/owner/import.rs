@@ -7,7 +7,6 @@
 //! * A stored import hides the earlier ones on its days. So a day counts once, whichever imports are undone.
 //! * An event has the date of its row in UTC and in the site's time zone.
 
-use super::change::{Refusal, check_limits};
 use super::{Content, only_site};
 use crate::data::calendar::Timezone;
 use crate::data::schema::KIND_FIELD;
@@ -69,76 +68,24 @@ pub(super) fn hidden_events(site: &str, import: &v1::Import) -> Option<v1::Hidde
     })
 }
 
-/// Adds the record of an import whose events are still to be sent, and returns its number.
-///
-/// `number` and `replaces` of the record follow from stored events. The site's other records raise and extend them.
-///
-/// # Errors
-/// If the site has too many imports.
-pub fn begin(version: &mut v1::OwnerSettings, mut record: v1::OwnerRecord) -> Result<u32, Refusal> {
-    let site = only_site(&record).to_owned();
-    let Some(Content::Import(import)) = &mut record.content else { unreachable!("the record has an import") };
-    for earlier in imports(version, &site) {
-        import.number = import.number.max(earlier.number.saturating_add(1));
-        if earlier.from_ms < import.to_ms && import.from_ms < earlier.to_ms {
-            import.replaces.push(earlier.number);
-        }
-    }
-    import.replaces.sort_unstable();
-    import.replaces.dedup();
-    let number = import.number;
-    record.id = record_id(&site, number);
-    version.records.push(record.clone());
-    check_limits(version, &record).map(|()| number)
-}
-
 /// Returns the id of the record of an import.
 pub fn record_id(site: &str, number: u32) -> String {
     format!("import:{site}:{number}")
 }
 
-/// Lets an import count, once all its events are acknowledged.
-///
-/// # Errors
-/// If it was undone meanwhile.
-pub fn finish(version: &mut v1::OwnerSettings, id: &str) -> Result<(), Refusal> {
-    match version.records.iter_mut().find(|record| record.id == id).and_then(|record| record.content.as_mut())
-    {
-        Some(Content::Import(import)) if import.state() != ImportState::Undone => {
-            import.set_state(ImportState::Stored);
-            Ok(())
-        }
-        _ => Err(Refusal::Conflict("the import was undone while it was stored: repeat it".to_owned())),
-    }
-}
-
-/// Checks that the imported days of a site keep their dates in a time zone.
-pub(super) fn check_timezone(version: &v1::OwnerSettings, site: &str, name: &str) -> Result<(), Refusal> {
-    let Ok(timezone) = name.parse() else { return Ok(()) };
-    let is_moved = |import: &v1::Import| {
+/// Returns true if the imported days of a site keep their dates in a time zone.
+pub(super) fn fit_timezone(version: &v1::OwnerSettings, site: &str, timezone: &Timezone) -> bool {
+    imports(version, site).filter(|import| import.state() == ImportState::Stored).all(|import| {
         let [first, last] = [import.first_ms, import.last_ms].map(EventTime::from_unix_ms);
-        import.state() == ImportState::Stored && !keeps_dates(&timezone, first, last)
-    };
-    if imports(version, site).any(is_moved) {
-        return Err(Refusal::Conflict(format!(
-            "imported days would get other dates in {name}: undo the imports, change the time zone, and import the files again"
-        )));
-    }
-    Ok(())
+        keeps_dates(timezone, first, last)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::owner::Settings;
-    use proptest::prelude::*;
 
     const SITE: &str = "a.example";
-
-    fn record(import: v1::Import) -> v1::OwnerRecord {
-        let content = Some(Content::Import(v1::Import { number: 1, ..import }));
-        v1::OwnerRecord { sites: vec![SITE.to_owned()], content, ..v1::OwnerRecord::default() }
-    }
 
     #[test]
     fn imported_days_keep_their_dates_in_every_zone_or_the_change_is_refused() {
@@ -153,31 +100,13 @@ mod tests {
         let [first_ms, last_ms] = [first, last].map(|day| day.plus(time).as_unix_ms());
         let import =
             v1::Import { first_ms, last_ms, state: ImportState::Stored.into(), ..Default::default() };
-        let version = v1::OwnerSettings { records: vec![record(import)], ..Default::default() };
-        let allows = |name| check_timezone(&version, SITE, name).is_ok();
+        let content = Some(Content::Import(import));
+        let record = v1::OwnerRecord { sites: vec![SITE.to_owned()], content, ..Default::default() };
+        let version = v1::OwnerSettings { records: vec![record], ..Default::default() };
+        let allows = |name: &str| fit_timezone(&version, SITE, &name.parse().unwrap());
         assert_eq!(
             ["Pacific/Honolulu", "Pacific/Auckland", "Pacific/Kiritimati"].map(allows),
             [true, true, false]
         );
-    }
-
-    proptest! {
-        #[test]
-        fn a_day_belongs_to_its_latest_stored_import(all in prop::collection::vec((0..6_i64, 1..6_i64, 0..3), 1..6)) {
-            let mut version = v1::OwnerSettings::default();
-            for &(first, days, state) in &all {
-                let import = v1::Import { from_ms: first * DAY_MS, to_ms: (first + days) * DAY_MS, state, ..Default::default() };
-                begin(&mut version, record(import)).unwrap();
-            }
-            let corrections = Settings::new(version.clone()).unwrap().corrections(SITE);
-            for time in (0..12).map(|day| EventTime::from_unix_ms(day * DAY_MS)) {
-                let covering = || imports(&version, SITE).filter(|import| (import.from_ms..import.to_ms).contains(&time.as_unix_ms()));
-                let counting = covering().filter(|import| {
-                    !corrections.hidden_at(SITE, time).any(|hidden| hidden.include_bare(&import_kind(import.number), "/"))
-                });
-                let latest = covering().filter(|import| import.state() == ImportState::Stored).last();
-                prop_assert_eq!(Vec::from_iter(counting), Vec::from_iter(latest));
-            }
-        }
     }
 }

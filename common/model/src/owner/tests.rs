@@ -139,3 +139,26 @@ fn edges_learn_of_a_removed_site() {
         assert_eq!(settings.edge_sites(|site| site == "c"), ["c"]);
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_day_belongs_to_its_latest_stored_import(all in proptest::collection::vec((0..6_i64, 1..6_i64, 0..3), 1..6)) {
+        const SITE: &str = "a.example";
+        let mut version = v1::OwnerSettings::default();
+        for &(first, days, state) in &all {
+            let import = v1::Import { from_ms: first * 86_400_000, to_ms: (first + days) * 86_400_000, state, number: 1, ..Default::default() };
+            change::begin_import(&mut version, v1::OwnerRecord {
+                sites: vec![SITE.to_owned()], content: Some(Content::Import(import)), ..Default::default()
+            }).unwrap();
+        }
+        let corrections = Settings::new(version.clone()).unwrap().corrections(SITE);
+        for time in (0..12).map(|day| EventTime::from_unix_ms(day * 86_400_000)) {
+            let covering = || import::imports(&version, SITE).filter(|import| (import.from_ms..import.to_ms).contains(&time.as_unix_ms()));
+            let counting = covering().filter(|import| {
+                !corrections.hidden_at(SITE, time).any(|hidden| hidden.include_bare(&import::import_kind(import.number), "/"))
+            });
+            let latest = covering().filter(|import| import.state() == v1::ImportState::Stored).last();
+            proptest::prop_assert_eq!(Vec::from_iter(counting), Vec::from_iter(latest));
+        }
+    }
+}

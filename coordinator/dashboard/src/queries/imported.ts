@@ -55,7 +55,9 @@ function countsViews(scope: Scope): boolean {
 /** Returns true if a view counts the views of whole days. */
 export function fitsImports(scope: Scope): boolean {
   const { start, end = start } = scope.range;
-  return countsViews(scope) && [start, end].every((time) => time !== undefined && stepStart(time, DAY) === time);
+  // A shared link has only the total of imported views, which is enough for the probe.
+  const hasRows = countsViews(scope) && scope.schema.measures.has("imported_visitors");
+  return hasRows && [start, end].every((time) => time !== undefined && stepStart(time, DAY) === time);
 }
 
 /** Returns true if imported numbers fit a view. They have only whole days and pages. */

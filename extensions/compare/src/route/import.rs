@@ -147,7 +147,7 @@ fn describe(import: &Import, Plan { record, is_known, replaced_views }: &Plan) -
         notes.push("These numbers were imported before, so nothing changes.".to_owned());
     } else if *replaced_views > 0 {
         let views = thousands(*replaced_views);
-        notes.push(format!("This replaces the views that earlier imports have for these days: {views}."));
+        notes.push(format!("Views of earlier imports that are replaced: {views}."));
     }
     let (known, stored) = if *is_known { (import.len(), 0) } else { (0, import.len()) };
     json!({

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, CoordinatorApi, is_lasting};
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::Content;
 use tidemark_model::owner::import::{self, IMPORTED_VIEWS, import_number};
+use tidemark_model::owner::{Content, change};
 use tidemark_model::query::kind_filter_name;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
@@ -97,7 +97,8 @@ impl ImportJob {
             content: Some(Content::Import(planned)),
             ..v1::OwnerRecord::default()
         };
-        let number = self.api.change_settings(|version| import::begin(version, record.clone())).await?;
+        let number =
+            self.api.change_settings(|version| change::begin_import(version, record.clone())).await?;
         let failed = |cause: &str| format!("the import has failed, and none of it counts: {cause}");
         for body in import.posts(number) {
             let reply = self
@@ -116,7 +117,7 @@ impl ImportJob {
             return Err(ApiError::of(Code::Unavailable, failed(&cause), None));
         }
         let id = import::record_id(&self.site, number);
-        self.api.change_settings(|version| import::finish(version, &id)).await?;
+        self.api.change_settings(|version| change::finish_import(version, &id)).await?;
         Ok(number)
     }
 

@@ -178,6 +178,8 @@ async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
         ("groupBy=city&filter=url=/story&from=2026-03-10T10:05:00Z&to=2026-03-10T10:10:00Z", 400),
         ("groupBy=url,city&measures=active&from=-2h", 400),
         ("groupBy=url,city&measures=reading&from=-2h", 400),
+        ("groupBy=url&filter=city=a&from=-30m", 400),
+        ("groupBy=url&filter=city=a&measures=reading&from=-2h", 400),
         ("groupBy=url,city,campaign&granularity=1h", 200),
         ("groupBy=city,campaign&granularity=1m", 200),
     ] {
@@ -185,6 +187,16 @@ async fn a_url_has_its_cities_and_campaigns_only_by_the_hour() {
             let reply = open(&cluster, &link, &format!("{route}&{parameters}")).await;
             assert_eq!(reply.status(), status, "{route}&{parameters}");
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_shows_the_total_of_imported_views_and_none_of_their_pages() {
+    let cluster = site_with_secrets(&Schema::default(), noon().now().minus(MINUTE)).await;
+    let (link, _) = share(&cluster, json!({})).await;
+    for (parameters, status) in [("versus=week", 200), ("groupBy=url", 400), ("filter=url=/a", 400)] {
+        let reply = open(&cluster, &link, &format!("{QUERY}&measures=imported_views&{parameters}")).await;
+        assert_eq!(reply.status(), status, "{parameters}");
     }
 }
 
