@@ -10,7 +10,7 @@ use crate::{
 };
 use axum::Json;
 use axum::extract::State;
-use axum::http::Uri;
+use axum::http::{StatusCode, Uri};
 use jiff::tz::TimeZone;
 use serde_json::Value;
 use std::time::Duration;
@@ -154,17 +154,32 @@ async fn receive(
         let message = format!("{} exports are being compared: retry in a moment", permits.used());
         return Err(ApiError::of(Code::ResourceExhausted, message, Some(BUSY_RETRY)));
     };
-    let bytes = api.read_upload(site, caller, body, MAX_UPLOAD_BYTES, BODY_TIMEOUT).await?;
+    let bytes =
+        api.read_upload(site, caller, body, MAX_UPLOAD_BYTES, BODY_TIMEOUT).await.map_err(|error| {
+            let message = format!(
+                "the export has more than {} MiB: export fewer days at once, or use tidemark compare",
+                MAX_UPLOAD_BYTES >> 20
+            );
+            if error.status == StatusCode::PAYLOAD_TOO_LARGE { ApiError { message, ..error } } else { error }
+        })?;
     choice.timezone = choice.timezone.or_else(|| TimeZone::get(api.calendar(site).timezone.name()).ok());
-    let (needed, bytes) = work::run_sized(bytes.len(), move || (Export::memory_bound(&bytes), bytes)).await;
-    let memory = api.reserve_memory(site, caller, needed).map_err(|error| {
-        let error = ApiError::from(error);
-        let message = "the export needs more memory than this site may use: export fewer days at once, or raise memory_budget";
-        if error.retry_after.is_some() { error } else { ApiError { message: message.to_owned(), ..error } }
-    })?;
-    // Each computation holds both until it ends, even if the caller has gone.
-    let held = (permit, memory);
-    Ok(work::run_sized(needed, move || (Export::read(&bytes, &choice), held)).await)
+    let (api, site, caller) = (api.clone(), site.to_owned(), caller.clone());
+    // The computation holds permit and memory until it ends, even if the caller has gone.
+    work::run(move || {
+        let mut leases = Vec::new();
+        let mut refusal = None;
+        let mut reserve = |bytes| {
+            let lease = api.reserve_memory(&site, &caller, bytes);
+            lease
+                .map(|lease| leases.push(lease))
+                .map_err(|error| refusal = Some(ApiError::from(error)))
+                .is_ok()
+        };
+        let export = Export::read_within(&bytes, &choice, &mut reserve);
+        // Memory that others hold comes back, so that refusal keeps its time for a retry.
+        refusal.filter(|error| error.retry_after.is_some()).map_or(Ok((export, (permit, leases))), Err)
+    })
+    .await
 }
 
 fn unreadable(error: &ExportError) -> ApiError {

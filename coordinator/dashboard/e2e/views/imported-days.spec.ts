@@ -137,3 +137,16 @@ test("a view without imported days says so, and compares nothing with them", asy
   await expect(page.getByTestId("author-row")).toContainText("292");
   await expect(notice).toHaveCount(0);
 });
+
+test("a shared link says that it lacks imported days", async ({ page }) => {
+  const body = JSON.stringify({ name: "Board", expires: "2100-01-01" });
+  const { path } = await (await fetch(cluster.url(`/v1/shared-links?site=${SITE}`), { method: "POST", body })).json();
+  for (const [range, notice] of [
+    [WEEK_BEFORE, NOT_INCLUDED],
+    [WEEK, NOT_COMPARED],
+  ] as const) {
+    await page.goto(cluster.url(`${path}?view=traffic&range=${range}`));
+    await expect(page.getByTestId("untold")).toContainText(notice);
+    await expect(page.locator(".change")).toHaveCount(0);
+  }
+});

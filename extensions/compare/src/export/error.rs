@@ -26,6 +26,11 @@ pub enum ExportError {
     /// Export a shorter range.
     #[error("the export has more than {MAX_ROWS} rows: export fewer days at once")]
     TooManyRows,
+    /// Export a shorter range.
+    #[error(
+        "the export needs more memory than this site may use: export fewer days at once, or raise memory_budget"
+    )]
+    Memory,
     /// Export less.
     #[error(
         "the export has more than {MAX_TABLES} files, tables or segments: export only the pages, for all users"

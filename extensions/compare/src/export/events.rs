@@ -10,6 +10,8 @@ use csv::StringRecord;
 use jiff::tz::TimeZone;
 use std::hash::{BuildHasher, RandomState};
 
+/// Memory of an event and of its row, beside the letters of its page.
+pub(super) const EVENT_BYTES: usize = size_of::<View>() + size_of::<ExportRow>() + 16;
 /// Value of `event_type` for a page view.
 const PAGE_VIEW: u64 = 1;
 /// Missing value, as ClickHouse writes it.

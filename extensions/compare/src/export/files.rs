@@ -62,15 +62,6 @@ struct Packed<'a> {
     unpacked_bytes: usize,
 }
 
-/// Upper bounds for a file.
-pub(super) struct Size {
-    /// Memory that unpacking and decoding take.
-    pub(super) copied_bytes: usize,
-    /// Length in UTF-8.
-    pub(super) text_bytes: usize,
-    pub(super) lines: usize,
-}
-
 /// Returns the files of an export, without unpacking them.
 pub(super) fn list(bytes: &[u8]) -> Result<Vec<File<'_>>, ExportError> {
     if bytes.len() > MAX_EXPORT_BYTES {
@@ -139,17 +130,14 @@ impl<'a> File<'a> {
         Ok(text)
     }
 
-    pub(super) fn size(&self) -> Size {
+    /// Returns the memory that [`text`](Self::text) takes at most.
+    pub(super) fn copied_bytes(&self) -> usize {
         match &self.content {
-            Content::Plain(bytes) => {
-                let text_bytes = text_bytes(bytes, bytes.len());
-                let copied_bytes = if is_utf16(bytes) { text_bytes } else { 0 };
-                Size { copied_bytes, text_bytes, lines: count_lines(bytes) }
-            }
+            Content::Plain(bytes) if is_utf16(bytes) => text_bytes(bytes, bytes.len()),
+            Content::Plain(_) => 0,
             Content::Packed(packed) => {
-                let text_bytes = text_bytes(&packed.unpack(2).unwrap_or_default(), packed.unpacked_bytes);
-                // The unpacked bytes are freed before the pages take their place. A line has a letter and an end.
-                Size { copied_bytes: text_bytes, text_bytes, lines: packed.unpacked_bytes.div_ceil(2) }
+                packed.unpacked_bytes
+                    + text_bytes(&packed.unpack(2).unwrap_or_default(), packed.unpacked_bytes)
             }
         }
     }
@@ -199,7 +187,7 @@ fn text_bytes(head: &[u8], file_bytes: usize) -> usize {
     if is_utf16(head) { file_bytes / 2 * 3 } else { file_bytes }
 }
 
-/// Counts the lines that are not empty. The result may be too high by one, and by more for UTF-16.
+/// Counts the lines that are not empty. The result may be too high by one.
 fn count_lines(bytes: &[u8]) -> usize {
     let pairs = bytes.iter().zip(bytes.iter().skip(1));
     1 + pairs.filter(|pair| matches!(pair.0, b'\n' | b'\r') && !matches!(pair.1, b'\n' | b'\r')).count()

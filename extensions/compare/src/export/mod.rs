@@ -9,13 +9,14 @@
 //! * The rows of an export come from one table and one segment.
 //! * A bad line never affects its neighbours.
 //! * The views of all rows add up to at most 2^53, and so do the visitors.
-//! * Reading takes at most [`Export::memory_bound`].
+//! * Reading takes only the memory that its caller has granted.
 
 mod columns;
 mod date;
 mod error;
 mod events;
 mod files;
+mod memory;
 mod names;
 mod number;
 mod records;
@@ -27,7 +28,9 @@ pub(crate) use columns::Product;
 pub use error::ExportError;
 pub use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use memory::Memory;
 pub(crate) use rows::RowReader;
+use std::borrow::Cow;
 use std::fmt;
 use tables::Tables;
 
@@ -37,10 +40,6 @@ pub const MAX_EXPORT_BYTES: usize = 256 << 20;
 const MAX_ROWS: usize = 2_000_000;
 /// Most views or visitors of a row.
 const MAX_COUNT: u64 = 4_000_000_000;
-/// Memory of a row beside the letters of its page: the row, the allocation of the page, and the event or hash that it has while it is read.
-const ROW_BYTES: usize = 144;
-/// Memory of the parser, the decompressor, and the listed problems.
-const BUFFER_BYTES: usize = 1 << 20;
 /// Memory of the most tables with the most columns.
 const TABLES_BYTES: usize = 24 << 20;
 /// Memory of columns for each byte of a small text.
@@ -135,34 +134,44 @@ impl Export {
     /// # Errors
     /// If it has no usable row, or if the table or a column must be chosen. Single bad lines are listed in `problems`.
     pub fn read(bytes: &[u8], choice: &Choice) -> Result<Self, ExportError> {
+        Self::read_within(bytes, choice, &mut |_| true)
+    }
+
+    /// Does the same, and calls `reserve` with the number of further bytes before it takes them.
+    ///
+    /// # Errors
+    /// Also if `reserve` returns false.
+    pub(crate) fn read_within(
+        bytes: &[u8],
+        choice: &Choice,
+        reserve: &mut dyn FnMut(usize) -> bool,
+    ) -> Result<Self, ExportError> {
+        let mut memory = Memory::new(reserve);
         let files = files::list(bytes)?;
         let mut tables = Tables::default();
+        let mut tables_bytes = 0;
         // Only one file at a time is unpacked, so the chosen one is unpacked twice.
         for (index, file) in files.iter().enumerate() {
-            tables.add_file(index, &file.name, &file.text()?)?;
+            memory.need(tables_bytes + file.copied_bytes())?;
+            let text = file.text()?;
+            tables_bytes = TABLES_BYTES.min(tables_bytes + text.len() * COLUMN_BYTES);
+            memory.need(tables_bytes + file.copied_bytes())?;
+            tables.add_file(index, &file.name, &text)?;
         }
         let mut layout = Layout::default();
         let table = tables.choose(choice, &mut layout)?;
         let columns = Columns::choose(&table, choice, &mut layout)?;
         let text = files[table.file].text()?;
+        let copied_bytes = if let Cow::Owned(copy) = &text { copy.capacity() } else { 0 };
+        let mut need = |bytes| memory.need(copied_bytes + bytes);
         let export = match columns {
-            Columns::Counts(columns) => rows::read(&text, &table, columns)?,
-            Columns::Events(columns) => events::read(&text, &table, columns, choice.timezone.as_ref())?,
+            Columns::Counts(columns) => rows::read(&text, &table, columns, &mut need)?,
+            Columns::Events(columns) => {
+                need(text.len() + table.rows * events::EVENT_BYTES)?;
+                events::read(&text, &table, columns, choice.timezone.as_ref())?
+            }
         };
         Ok(Self { layout, range: table.range, ..export })
-    }
-
-    /// Returns an upper bound of the memory that [`read`](Self::read) takes beside `bytes`, with its result. Sizes in a ZIP file come from its directory.
-    pub fn memory_bound(bytes: &[u8]) -> usize {
-        let mut largest = 0;
-        let mut tables = 0;
-        for file in files::list(bytes).unwrap_or_default() {
-            let size = file.size();
-            // The pages of all rows are at most as long as the text.
-            largest = largest.max(size.copied_bytes + size.text_bytes + size.lines.min(MAX_ROWS) * ROW_BYTES);
-            tables += size.text_bytes.saturating_mul(COLUMN_BYTES).min(TABLES_BYTES);
-        }
-        BUFFER_BYTES + tables.min(TABLES_BYTES) + largest
     }
 
     /// Returns the first and the last day.

@@ -11,9 +11,18 @@ use std::hash::{BuildHasher, RandomState};
 
 /// Bad lines that are listed. Others are only counted.
 const MAX_PROBLEMS: usize = 50;
+/// Memory for each row in a set of hashes, which may be less than half full.
+const HASH_BYTES: usize = 21;
 
-/// Reads the rows of a table that belong to its segment.
-pub(super) fn read(text: &str, table: &Table, columns: CountColumns) -> Result<Export, ExportError> {
+/// Reads the rows of a table that belong to its segment. `need` gets their memory so far.
+pub(super) fn read(
+    text: &str,
+    table: &Table,
+    columns: CountColumns,
+    need: &mut dyn FnMut(usize) -> Result<(), ExportError>,
+) -> Result<Export, ExportError> {
+    let mut bytes = table.rows * size_of::<ExportRow>();
+    need(bytes)?;
     let order = columns.date.map_or(DateOrder::Unknown, |at| table.date_order(text, at));
     let export = Export { rows: Vec::with_capacity(table.rows), ..Export::new(columns.product) };
     let mut reader =
@@ -29,15 +38,24 @@ pub(super) fn read(text: &str, table: &Table, columns: CountColumns) -> Result<E
             continue;
         }
         if record.fields == table.header {
+            if parts.earlier.is_empty() && !reader.export.rows.is_empty() {
+                bytes += table.rows * HASH_BYTES;
+                need(bytes)?;
+            }
             parts.begin(record.line(), &reader.export.rows, table.rows)?;
             continue;
         }
+        let rows_before = reader.export.rows.len();
         match table.segment.as_ref().map(|wanted| (wanted, table.segment_in(&record.fields))) {
             Some((_, segment)) if segment.is_empty() && !reader.is_sum(&record.fields) => {
                 reader.export.add_problem(record.line(), "the segment is missing: write its name".to_owned());
             }
             Some((wanted, segment)) if segment != *wanted => {}
             _ => reader.read(record.line(), &record.fields)?,
+        }
+        if let Some(row) = reader.export.rows.get(rows_before) {
+            bytes += row.page.len().next_multiple_of(8);
+            need(bytes)?;
         }
     }
     parts.check(&reader.export.rows)?;

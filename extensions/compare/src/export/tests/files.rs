@@ -31,16 +31,36 @@ fn a_zip_bomb_is_refused_whatever_size_it_declares() {
         let mut bytes = bytes.clone();
         bytes[directory + 24..][..4].copy_from_slice(&declared_bytes.to_le_bytes());
         assert!(refusal(&bytes).contains(cause), "{}", refusal(&bytes));
-        assert!(Export::memory_bound(&bytes) < 2 << 20);
+        assert!(reserved(&bytes) <= 2 << 20);
     }
 }
 
+fn reserved(bytes: &[u8]) -> usize {
+    let mut total = 0;
+    let mut reserve = |bytes| {
+        total += bytes;
+        true
+    };
+    _ = Export::read_within(bytes, &Choice::default(), &mut reserve);
+    total
+}
+
 #[test]
-fn lines_count_toward_the_limit_and_the_bound_whatever_ends_them() {
-    let [returns, feeds] =
-        ["\r", "\n"].map(|end| format!("page,views{end}{}", format!("1{end}").repeat(MAX_ROWS)));
+fn lines_count_toward_the_limit_whatever_ends_them() {
+    let returns = format!("page,views\r{}", "1\r".repeat(MAX_ROWS));
     assert_eq!(try_read(returns.as_bytes()), Err(ExportError::TooManyRows));
-    assert_eq!(Export::memory_bound(returns.as_bytes()), Export::memory_bound(feeds.as_bytes()));
+}
+
+#[test]
+fn memory_is_reserved_for_the_rows_that_a_file_has() {
+    let text = format!("date,page,views\n{}", "2026-05-01,/news/story-17,1\n".repeat(100_000));
+    // Both need the room for tables, which the rows use again.
+    assert!(reserved(text.as_bytes()) <= TABLES_BYTES + (1 << 20));
+    assert!(reserved(&zip(&[("pages.csv", &text)])) <= TABLES_BYTES + 2 * text.len() + (2 << 20));
+    assert_eq!(
+        Export::read_within(text.as_bytes(), &Choice::default(), &mut |_| false),
+        Err(ExportError::Memory)
+    );
 }
 
 #[test]
