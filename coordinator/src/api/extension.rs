@@ -225,14 +225,13 @@ impl CoordinatorApi {
         crate::cluster::settings::change(&self.0.peers, self.0.queries.unique_name(), apply).await
     }
 
-    /// Returns the oldest time of an imported day that nodes accept.
+    /// Returns what a node tells the senders of events.
     ///
     /// # Errors
     /// If no node answers.
-    pub fn imports_since(&self) -> BoxFuture<'_, Result<EventTime, ApiError>> {
+    pub fn placement(&self) -> BoxFuture<'_, Result<v1::PlacementReply, ApiError>> {
         let ask = |link, request| async move { AdminClient::new(link).placement(request).await };
-        let asking = notes::call(&self.0.peers, "the limits for imports", v1::PlacementRequest {}, ask);
-        Box::pin(async move { Ok(EventTime::from_unix_ms(asking.await?.imports_since_ms)) })
+        Box::pin(notes::call(&self.0.peers, "the limits for events", v1::PlacementRequest {}, ask))
     }
 
     /// Returns the person whom the secret of a link signs in, and leaves the link unused.

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidemark_logs::import::{ImportOptions, StoreEra, import};
+use tidemark_logs::import::{ImportOptions, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_logs::replay::{ReplayOptions, Speed, replay};
 use tidemark_model::data::blocks::block::ProducerId;
@@ -54,7 +54,7 @@ impl CountedLog {
             again: false,
             accepted_since: None,
             skip_older: false,
-            era: StoreEra::default(),
+            erased_ms: 0,
         };
         let report = import(&options, &self.path, clock, |_| {}).await.unwrap();
         assert_eq!(report.totals.accepted, report.tally.lines, "marks of visits are not in the totals");

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::Dialer;
 use tidemark_history::imported_logs;
-use tidemark_logs::import::{ImportOptions, ImportReport, StoreEra, find_own_host, import, share_states};
+use tidemark_logs::import::{ImportOptions, ImportReport, find_own_host, import, share_states};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_logs::replay::Progress;
 use tidemark_model::data::time::{Clock as _, EventTime};
@@ -68,7 +68,7 @@ impl World {
             again: false,
             accepted_since: None,
             skip_older: false,
-            era: StoreEra::default(),
+            erased_ms: 0,
         }
     }
 
@@ -304,8 +304,30 @@ async fn after_the_erasure_of_its_site_a_log_is_new() {
     world.import_on("ann", &world.pages(100)).await;
     // The events stay here, so their identities would stop lines that came under the same ones.
     imported_logs::erase(&world.cluster.history(), SITE, world.clock.now()).await.unwrap();
+    // An import that has begun before the erasure stores its state after it.
+    fs::write(&world.log, world.pages(101)).unwrap();
+    import(&world.options_on("ann"), &world.log, &*world.clock, |_| {}).await.unwrap();
     for machine in ["ann", "job"] {
         world.import_on(machine, &world.pages(100)).await;
-        assert_eq!(world.count("views").await, 200, "{machine}");
+        assert_eq!(world.count("views").await, 201, "{machine}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_chunk_is_sent_again_in_the_same_batches_when_some_of_its_lines_have_become_too_old() {
+    let world = World::start().await;
+    // More lines than a batch has.
+    fs::write(&world.log, line("", "/old", world.time.minus(DAY)).repeat(5_000) + &world.pages(5_000))
+        .unwrap();
+    let first = world.options();
+    let is_sending = Notify::new();
+    tokio::select! {
+        biased;
+        () = is_sending.notified() => {}
+        _ = import(&first, &world.log, &*world.clock, |_| is_sending.notify_one()) => panic!("not interrupted"),
+    }
+    let mut later = ImportOptions { accepted_since: Some(world.time.minus(HOUR)), ..world.options_on("job") };
+    share_states(&mut later, None).await.unwrap();
+    import(&later, &world.log, &*world.clock, |_| {}).await.unwrap();
+    assert_eq!(world.count("views").await, 10_000);
 }

@@ -13,8 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_client::{Dialer, open};
 use tidemark_logs::import::{
-    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, StoreEra, TooOld, find_own_host, import,
-    share_states,
+    AnotherTimezone, ChangedLog, ImportOptions, ImportReport, TooOld, find_own_host, import, share_states,
 };
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::data::web::visitor::salt_of_key;
@@ -72,7 +71,7 @@ pub(crate) async fn run(command: &ImportCommand) -> anyhow::Result<()> {
         again: command.again,
         accepted_since: Some(EventTime::from_unix_ms(placement.accepted_since_ms)),
         skip_older: command.skip_old,
-        era: StoreEra::default(),
+        erased_ms: 0,
     };
     // A given key stays on this machine.
     let own_key = logs.visitor_key.is_none().then(|| state::own_key(logs)).transpose()?;

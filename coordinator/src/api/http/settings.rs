@@ -30,7 +30,7 @@ use tidemark_model::owner::change::{self, Author, Refusal};
 use tidemark_model::owner::{self, Content, Role, includes, only_site};
 use tidemark_proto::v1;
 use tidemark_server::access::caller::Sites;
-use tidemark_server::access::token::Token;
+use tidemark_server::access::token::{Scope, Token};
 use tidemark_server::access::{Caller, Forbidden, Requirement};
 use tidemark_server::http_error::ApiError;
 use tidemark_server::request_body::RequestBody;
@@ -47,6 +47,7 @@ const LISTING: Shape = Object(
     &[
         Field::required("editorOf", Shape::TEXTS).about("Sites of the caller, or `*`."),
         Field::required("ownerOf", Shape::TEXTS),
+        Field::required("seesEvents", Shape::Boolean).about("The caller may read the single events of some site."),
         Field::required("records", List(&Shape::ANY_OBJECT))
             .about("Each has `id`, `kind`, `sites`, `author`, `created` and `isSuspended`. A mail has its `failures`, and a person the tokens and mails that end with a removal."),
         Field::required("email", Shape::TEXT_OR_NULL).about("Address of the caller for links by mail; `null` unless the caller is an invited person."),
@@ -214,9 +215,10 @@ async fn list(
     fixed.sort_unstable();
     let own_id = caller.holder().and_then(owner::person_id);
     let own = owner::people(&followed.settings.version).find(|(record, _)| own_id == Some(&record.id));
+    let sees_events = caller.may_for_some_site(Scope::Events).is_ok();
     let email = own.map(|(_, person)| &person.email);
     Ok(Json(
-        json!({ "editorOf": edited, "ownerOf": owned, "email": email, "records": records, "fixed": fixed }),
+        json!({ "editorOf": edited, "ownerOf": owned, "seesEvents": sees_events, "email": email, "records": records, "fixed": fixed }),
     ))
 }
 

@@ -4,13 +4,15 @@ use super::columns::{CountColumns, Product, is_address, is_placeholder};
 use super::date::{self, DateOrder};
 use super::error::shorten;
 use super::tables::Table;
-use super::{Export, ExportError, ExportRow, MAX_COUNT, MAX_ROWS, Problem, names, number};
+use super::{Date, Export, ExportError, ExportRow, MAX_COUNT, MAX_ROWS, Problem, names, number};
 use csv::StringRecord;
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
 /// Bad lines that are listed. Others are only counted.
 const MAX_PROBLEMS: usize = 50;
+/// Days with a sum that fit into the reader's buffer: those of 27 years.
+const MAX_SUMS: usize = 10_000;
 /// Memory for each row in a set of hashes, which may be less than half full.
 const HASH_BYTES: usize = 21;
 
@@ -25,8 +27,14 @@ pub(super) fn read(
     need(bytes)?;
     let order = columns.date.map_or(DateOrder::Unknown, |at| table.date_order(text, at));
     let export = Export { rows: Vec::with_capacity(table.rows), ..Export::new(columns.product) };
-    let mut reader =
-        RowReader { columns, width: table.header.len(), delimiter: table.delimiter, order, export };
+    let mut reader = RowReader {
+        columns,
+        width: table.header.len(),
+        delimiter: table.delimiter,
+        order,
+        first_word: None,
+        export,
+    };
     let mut parts = Parts::default();
     let mut records = table.records(text);
     while let Some(record) = records.next() {
@@ -104,6 +112,8 @@ pub(crate) struct RowReader {
     width: usize,
     delimiter: u8,
     order: DateOrder,
+    /// First page that is not an address, with its line.
+    first_word: Option<(u64, String)>,
     export: Export,
 }
 
@@ -120,7 +130,14 @@ impl RowReader {
             views: 3,
             visitors: Some(4),
         };
-        Self { columns, width: 5, delimiter: b',', order: DateOrder::Unknown, export: Export::new(product) }
+        Self {
+            columns,
+            width: 5,
+            delimiter: b',',
+            order: DateOrder::Unknown,
+            first_word: None,
+            export: Export::new(product),
+        }
     }
 
     pub(crate) fn read(&mut self, line: u64, fields: &StringRecord) -> Result<(), ExportError> {
@@ -149,21 +166,23 @@ impl RowReader {
         if self.export.rows.len() == MAX_ROWS {
             return Err(ExportError::TooManyRows);
         }
+        if self.first_word.is_none() && is_word(&row) {
+            self.first_word = Some((line, row.page.clone()));
+        }
         self.export.rows.push(row);
         Ok(())
     }
 
     pub(crate) fn finish(mut self) -> Result<Export, ExportError> {
-        // A sum in an unknown language is a word whose views are those of all addresses together.
-        let rows = &mut self.export.rows;
-        let total: u64 = rows.iter().map(|row| row.views).sum();
-        let mut words =
-            (0..rows.len()).filter(|&at| !rows[at].page.is_empty() && !is_address(&rows[at].page));
-        if let (Some(at), None) = (words.next(), words.next())
-            && rows.len() > 2
-            && 2 * rows[at].views == total
+        if let Some((line, word)) =
+            self.first_word.take_if(|(_, word)| is_sum_of_each_day(&self.export.rows, word))
         {
-            rows.remove(at);
+            self.export.rows.retain(|row| row.page != word);
+            let reason = format!(
+                "{:?} has the views of all other rows, so it is read as their sum: if it is a page, write its path",
+                shorten(&word)
+            );
+            self.export.add_problem(line, reason);
         }
         self.export.finish()
     }
@@ -235,6 +254,25 @@ impl RowReader {
         }
         Ok(with_host(field(fields, columns.host), page))
     }
+}
+
+fn is_word(row: &ExportRow) -> bool {
+    !row.page.is_empty() && !is_address(&row.page)
+}
+
+/// Returns true for a sum in an unknown language: the only word among addresses, with as many views on each of its days as they have.
+fn is_sum_of_each_day(rows: &[ExportRow], word: &str) -> bool {
+    let mut surplus: HashMap<Option<Date>, i64> = HashMap::new();
+    for row in rows.iter().filter(|row| is_word(row)) {
+        if row.page != word || surplus.len() == MAX_SUMS {
+            return false;
+        }
+        *surplus.entry(row.day).or_default() += row.views.cast_signed();
+    }
+    for row in rows.iter().filter(|row| !is_word(row)) {
+        surplus.entry(row.day).and_modify(|views| *views -= row.views.cast_signed());
+    }
+    rows.len() > 2 && surplus.values().all(|&views| views == 0)
 }
 
 impl Export {

@@ -102,7 +102,7 @@ async fn post(
     };
     let days = export.require_days().map(|()| export.days());
     let Export { product: detected, layout, rows, problems, bad_lines, .. } = export;
-    let job = ImportJob { api: api.clone(), caller, site: site.clone() };
+    let job = ImportJob::new(api, caller, &site).await?;
     let chosen = match days {
         Ok(days) => {
             let limits = job.limits(&request, days.unwrap_or_default().0).await?;

@@ -28,9 +28,12 @@ const AGE_MARGIN: Duration = Duration::from_hours(24);
 const POST_WITHIN: Duration = Duration::from_mins(10);
 
 pub(super) struct ImportJob {
-    pub(super) api: CoordinatorApi,
-    pub(super) caller: Caller,
-    pub(super) site: String,
+    api: CoordinatorApi,
+    caller: Caller,
+    site: String,
+    /// Oldest time that nodes accept.
+    since: EventTime,
+    has_regions: bool,
 }
 
 /// Effect of an import.
@@ -42,11 +45,23 @@ pub(super) struct Plan {
 }
 
 impl ImportJob {
+    pub(super) async fn new(api: &CoordinatorApi, caller: Caller, site: &str) -> Result<Self, ApiError> {
+        let placement = api.placement().await?;
+        let since = EventTime::from_unix_ms(placement.imports_since_ms.max(0));
+        Ok(Self {
+            api: api.clone(),
+            caller,
+            site: site.to_owned(),
+            since,
+            has_regions: !placement.region.is_empty(),
+        })
+    }
+
     /// Finds the days that an export can fill. `first_day` is its earliest one.
     pub(super) async fn limits(&self, request: &Request, first_day: Date) -> Result<Limits, ApiError> {
         let timezone = self.api.calendar(&self.site).timezone;
         let today = date(&timezone, self.api.now());
-        let oldest = date(&timezone, self.api.imports_since().await?.max(EventTime::EPOCH).plus(AGE_MARGIN));
+        let oldest = date(&timezone, self.since.plus(AGE_MARGIN));
         let own_days = v1::Query {
             from: first_day.max(oldest).min(today).to_string(),
             to: "now".to_owned(),
@@ -71,12 +86,16 @@ impl ImportJob {
         if let Some(earlier) = import::imports(&settings.version, &self.site).find(is_whole) {
             return Ok(Plan { record: earlier.clone(), is_known: true, replaced_views: 0 });
         }
+        if self.has_regions && !counting.is_empty() {
+            let message = "these days were imported before, and other regions would count both imports: undo the earlier one, and leave it out \
+                           in each other region";
+            return Err(ApiError::of(Code::FailedPrecondition, message, None));
+        }
         // Some imports have no record: those of other programs, and of earlier releases.
         let stored = v1::Query { uncorrected: true, ..days_of(&record) };
         record.replaces = self.views_by_import(stored.clone()).await?.into_keys().collect();
-        let since = self.api.imports_since().await?.max(EventTime::EPOCH);
         let all = self
-            .views_by_import(v1::Query { from: since.to_string(), to: "now".to_owned(), ..stored })
+            .views_by_import(v1::Query { from: self.since.to_string(), to: "now".to_owned(), ..stored })
             .await?;
         let numbers = import::imports(&settings.version, &self.site).map(|earlier| earlier.number);
         record.number = numbers.chain(all.into_keys()).max().unwrap_or(0).saturating_add(1);

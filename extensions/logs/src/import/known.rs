@@ -5,7 +5,6 @@
 //! only its further lines are new.
 
 use super::batches::ChunkBatches;
-use super::shared::StoreEra;
 use crate::reader::LogReader;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -115,6 +114,8 @@ pub(super) struct Pending {
 struct SentChunk {
     lines: Range<u64>,
     sealed_at_ms: i64,
+    /// Older lines were left out. Another limit would move the events into other batches.
+    accepted_since_ms: Option<i64>,
 }
 
 /// Persisted state of an imported log.
@@ -142,9 +143,9 @@ pub(super) struct KnownLog {
     /// Number of times that counted lines were taken back.
     #[serde(default)]
     rewinds: u16,
-    /// The state allows for the erasures and restores up to these.
+    /// Time of the site's last erasure before the first import, or 0. After a further one, the state means nothing.
     #[serde(default)]
-    era: StoreEra,
+    pub(super) erased_ms: i64,
     /// Only the machine that follows the log knows how many lines it has sent.
     #[serde(default)]
     pub(super) is_followed_elsewhere: bool,
@@ -189,25 +190,33 @@ impl KnownLog {
         ends.into_iter().find(|&end| end > after.max(self.lines))
     }
 
+    /// Returns the oldest time that the first attempt has accepted in the chunk after these lines, if there was such an attempt.
+    pub(super) fn first_limit(&self, after: u64) -> Option<EventTime> {
+        let chunk = self.chunks.iter().find(|chunk| chunk.lines.contains(&after))?;
+        Some(EventTime::from_unix_ms(chunk.accepted_since_ms.unwrap_or(i64::MIN)))
+    }
+
     /// Takes back the lines after the first ones, so that they are sent again.
     pub(super) fn rewind(&mut self, lines: u64) {
         (self.lines, self.pending, self.rewinds) = (lines, None, self.rewinds.saturating_add(1));
     }
 
-    /// Forgets what the cluster has lost. Nodes recognize the chunks that a backup had after all. Returns true if the state has changed.
-    pub(super) fn follow(&mut self, erased_ms: i64, restores: &[v1::Restore]) -> anyhow::Result<bool> {
-        if self.era.erased_ms != erased_ms {
-            _ = fs::remove_file(self.events_file());
-            fs::remove_file(&self.file)?;
-            return Ok(true);
-        }
-        let new = restores.iter().filter(|restore| restore.at_ms > self.era.restored_ms);
-        let Some(since_ms) = new.map(|restore| restore.lost_since_ms).min() else { return Ok(false) };
-        let lost = self.chunks.iter().find(|chunk| chunk.sealed_at_ms >= since_ms - RESTORE_MARGIN_MS);
-        let Some(first_lost) = lost else { return Ok(false) };
-        self.rewind(first_lost.lines.start.min(self.lines));
-        self.era = StoreEra::new(erased_ms, restores);
+    /// Takes back the chunks that a restore may have lost. Nodes recognize those that the backup had. Returns true if there were some.
+    pub(super) fn rewind_to_lost(&mut self, restores: &[v1::Restore]) -> anyhow::Result<bool> {
+        let is_lost = |chunk: &&SentChunk| {
+            let mut periods =
+                restores.iter().map(|restore| restore.lost_since_ms - RESTORE_MARGIN_MS..restore.at_ms);
+            periods.any(|period| period.contains(&chunk.sealed_at_ms))
+        };
+        let first_lost = self.chunks.iter().find(is_lost).map(|chunk| chunk.lines.start);
+        let Some(start) = first_lost.filter(|&start| start < self.lines) else { return Ok(false) };
+        self.rewind(start);
         self.save().map(|()| true)
+    }
+
+    pub(super) fn delete(&self) -> io::Result<()> {
+        _ = fs::remove_file(self.events_file());
+        fs::remove_file(&self.file)
     }
 
     /// Returns the producer of the chunk that ends with these lines. Another machine that sends the same chunk gives its blocks the same identities.
@@ -227,6 +236,7 @@ impl KnownLog {
         &mut self,
         lines: &Fingerprint,
         sealed_at_ms: i64,
+        accepted_since: Option<EventTime>,
         batches: &ChunkBatches,
         is_live: bool,
     ) -> anyhow::Result<()> {
@@ -243,7 +253,8 @@ impl KnownLog {
         if is_new {
             (self.extent, self.last) = (lines.lines(), lines.hash());
             self.hashes.truncate(lines.mark() + 1);
-            self.chunks.push(SentChunk { lines: self.lines..self.extent, sealed_at_ms });
+            let accepted_since_ms = accepted_since.map(EventTime::as_unix_ms);
+            self.chunks.push(SentChunk { lines: self.lines..self.extent, sealed_at_ms, accepted_since_ms });
             self.chunks.drain(..self.chunks.len().saturating_sub(MAX_CHUNKS));
         }
         self.save()
@@ -334,6 +345,8 @@ pub(super) struct KnownLogs {
     folder: PathBuf,
     /// This folder, and those beside it for other spellings of the site.
     folders: Vec<PathBuf>,
+    /// Time of the site's last erasure. Logs from before it count as unknown.
+    erased_ms: i64,
     _locks: Vec<File>,
 }
 
@@ -342,7 +355,7 @@ impl KnownLogs {
     ///
     /// # Errors
     /// If the folder cannot be written, or another import has locked it.
-    pub(super) fn open(folder: &Path) -> anyhow::Result<Self> {
+    pub(super) fn open(folder: &Path, erased_ms: i64) -> anyhow::Result<Self> {
         let failed = || format!("cannot store the state of imports in {}", folder.display());
         fs::create_dir_all(folder).with_context(failed)?;
         let folders = folders_of_site(folder).with_context(failed)?;
@@ -361,7 +374,7 @@ impl KnownLogs {
                 Ok(()) => locks.push(lock),
             }
         }
-        Ok(Self { folder: folder.to_owned(), folders, _locks: locks })
+        Ok(Self { folder: folder.to_owned(), folders, erased_ms, _locks: locks })
     }
 
     pub(super) fn has_own_host(&self) -> bool {
@@ -376,14 +389,20 @@ impl KnownLogs {
     }
 
     /// Returns the state of a log that was never imported. Machines that know the same logs choose the same name.
-    pub(super) fn new_log(&self, first_line: &[u8], era: StoreEra) -> KnownLog {
+    pub(super) fn new_log(&self, first_line: &[u8]) -> KnownLog {
+        let erased_ms = self.erased_ms;
         let beginning = name_of(first_line);
-        let mut number = era.erased_ms.cast_unsigned();
+        let mut number = erased_ms.cast_unsigned();
         loop {
             number = xxh3_64_with_seed(beginning.as_bytes(), number);
             let name = format!("{beginning}-{number:016x}.json");
             if self.find_file(&name).is_none() {
-                return KnownLog { format: FORMAT, file: self.folder.join(name), era, ..KnownLog::default() };
+                return KnownLog {
+                    format: FORMAT,
+                    file: self.folder.join(name),
+                    erased_ms,
+                    ..KnownLog::default()
+                };
             }
         }
     }
@@ -469,7 +488,9 @@ impl KnownLogs {
     }
 
     fn beginning_with(&self, first_line: &[u8]) -> anyhow::Result<Vec<KnownLog>> {
-        self.named(&name_of(first_line))
+        let mut logs = self.named(&name_of(first_line))?;
+        logs.retain(|log| log.erased_ms == self.erased_ms);
+        Ok(logs)
     }
 
     /// Returns the states whose names begin with this text.
@@ -527,13 +548,13 @@ mod tests {
         let path = folder.join(format!("{}-{counted}.log", lines.len()));
         fs::write(&path, lines.join("\n")).unwrap();
         if counted > 0 {
-            let mut log = logs.new_log(lines[0].as_bytes(), StoreEra::default());
+            let mut log = logs.new_log(lines[0].as_bytes());
             let mut fingerprint = Fingerprint::default();
             for line in &lines[..counted] {
                 fingerprint.add(line.as_bytes());
                 log.note(&fingerprint);
             }
-            log.begin(&fingerprint, 0, &ChunkBatches::default(), false).unwrap();
+            log.begin(&fingerprint, 0, None, &ChunkBatches::default(), false).unwrap();
             log.settle().unwrap();
         }
         path
@@ -542,7 +563,7 @@ mod tests {
     #[test]
     fn a_log_is_recognized_by_its_lines_at_any_length() {
         let folder = tempfile::tempdir().unwrap();
-        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state"), 0).unwrap();
         let lines: Vec<String> = (0..5_000).map(|number| format!("line {number}")).collect();
         log(folder.path(), &logs, &lines, 3_000);
         let known_lines = |lines: &[String]| {
@@ -565,7 +586,7 @@ mod tests {
         // Only the first of these lines has a hash of its own.
         for count in [20, 1_500] {
             let folder = tempfile::tempdir().unwrap();
-            let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+            let logs = KnownLogs::open(&folder.path().join("state"), 0).unwrap();
             let mut lines: Vec<String> = (0..count).map(|number| format!("line {number}")).collect();
             let half = lines[count - 1].len();
             log(folder.path(), &logs, &lines, count);
@@ -578,7 +599,7 @@ mod tests {
     #[test]
     fn a_log_that_was_changed_is_refused_until_it_is_imported_again() {
         let folder = tempfile::tempdir().unwrap();
-        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state"), 0).unwrap();
         let mut lines: Vec<String> = (0..3_000).map(|number| format!("line {number}")).collect();
         log(folder.path(), &logs, &lines, 3_000);
         lines.remove(2_500);
@@ -592,7 +613,7 @@ mod tests {
     #[test]
     fn a_log_is_known_under_each_spelling_of_its_site() {
         let folder = tempfile::tempdir().unwrap();
-        let open = |site: &str| KnownLogs::open(&folder.path().join(site)).unwrap();
+        let open = |site: &str| KnownLogs::open(&folder.path().join(site), 0).unwrap();
         let path = log(folder.path(), &open("www.a.example"), &["line 0".to_owned()], 1);
         let known = open("a.example").find(&path, b"line 0").unwrap().unwrap();
         assert_eq!(known.lines, 1);
@@ -602,7 +623,7 @@ mod tests {
     #[test]
     fn among_logs_with_the_same_beginning_the_longest_is_used() {
         let folder = tempfile::tempdir().unwrap();
-        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state"), 0).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
         log(folder.path(), &logs, &lines, 10);
         log(folder.path(), &logs, &lines, 30);
@@ -613,7 +634,7 @@ mod tests {
     #[test]
     fn among_equal_logs_the_last_import_continues() {
         let folder = tempfile::tempdir().unwrap();
-        let logs = KnownLogs::open(&folder.path().join("state")).unwrap();
+        let logs = KnownLogs::open(&folder.path().join("state"), 0).unwrap();
         let lines = ["line 0".to_owned()];
         let paths = [(); 3].map(|()| log(folder.path(), &logs, &lines, 1));
         for (mut log, time) in logs.all().unwrap().into_iter().zip([1, 3, 2]) {
@@ -626,9 +647,9 @@ mod tests {
     #[test]
     fn an_interrupted_import_is_recognized_and_its_chunk_is_pending() {
         let folder = tempfile::tempdir().unwrap();
-        let logs = KnownLogs::open(folder.path()).unwrap();
+        let logs = KnownLogs::open(folder.path(), 0).unwrap();
         let lines: Vec<String> = (0..50).map(|number| format!("line {number}")).collect();
-        let mut log = logs.new_log(b"line 0", StoreEra::default());
+        let mut log = logs.new_log(b"line 0");
         let mut fingerprint = Fingerprint::default();
         for line in &lines[..30] {
             fingerprint.add(line.as_bytes());
@@ -636,7 +657,7 @@ mod tests {
         }
         let batch = tidemark_proto::v1::EventBatch::default();
         let batches = ChunkBatches { events: vec![batch], marks: Vec::new() };
-        log.begin(&fingerprint, 7, &batches, false).unwrap();
+        log.begin(&fingerprint, 7, None, &batches, false).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
         let recognized = logs.find(&path, b"line 0").unwrap().unwrap();
@@ -649,7 +670,7 @@ mod tests {
     #[test]
     fn pending_lines_without_their_events_are_refused() {
         let folder = tempfile::tempdir().unwrap();
-        let mut log = KnownLogs::open(folder.path()).unwrap().new_log(b"line 0", StoreEra::default());
+        let mut log = KnownLogs::open(folder.path(), 0).unwrap().new_log(b"line 0");
         log.pending = serde_json::from_str(r#"{"lines":30,"producer":"1","sealed_at_ms":7}"#).unwrap();
         assert!(log.pending_batches().unwrap_err().to_string().contains("interrupted import"));
     }
@@ -657,9 +678,9 @@ mod tests {
     #[test]
     fn two_imports_for_one_site_cannot_run_at_the_same_time() {
         let folder = tempfile::tempdir().unwrap();
-        let first = KnownLogs::open(folder.path()).unwrap();
-        assert!(KnownLogs::open(folder.path()).is_err());
+        let first = KnownLogs::open(folder.path(), 0).unwrap();
+        assert!(KnownLogs::open(folder.path(), 0).is_err());
         drop(first);
-        assert!(KnownLogs::open(folder.path()).is_ok());
+        assert!(KnownLogs::open(folder.path(), 0).is_ok());
     }
 }

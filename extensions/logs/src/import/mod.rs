@@ -16,7 +16,7 @@ mod source;
 pub(crate) use batches::ChunkBatches;
 pub use known::{ChangedLog, folders_of_site};
 pub use selection::{AnotherTimezone, TooOld};
-pub use shared::{StoreEra, share_states};
+pub use shared::share_states;
 
 use crate::log::{LineParser, LogHosts, ParseOptions};
 use crate::log_sender::LogSender;
@@ -65,8 +65,8 @@ pub struct ImportOptions {
     pub accepted_since: Option<EventTime>,
     /// Skips older lines, however many there are. Otherwise the import ends if most lines of a chunk are older.
     pub skip_older: bool,
-    /// Set by [`share_states`].
-    pub era: StoreEra,
+    /// Time of the site's last erasure, or 0. [`share_states`] sets it.
+    pub erased_ms: i64,
 }
 
 /// Outcome of an import.
@@ -126,7 +126,7 @@ async fn import_once(
 ) -> anyhow::Result<ImportReport> {
     let started = Instant::now();
     let shown = path.display();
-    let logs = KnownLogs::open(&options.known)?;
+    let logs = KnownLogs::open(&options.known, options.erased_ms)?;
     let mut source = LogSource::open(path).with_context(|| format!("cannot open {shown}"))?;
     let mut chunk = LogChunk::default();
     let failed = || format!("cannot read {shown}");
@@ -147,7 +147,7 @@ async fn import_once(
         source = LogSource::open(file).with_context(failed)?;
     }
     let known_log = if may_be_known { logs.find(file, &first_line)? } else { None };
-    let mut log = known_log.unwrap_or_else(|| logs.new_log(&first_line, options.era));
+    let mut log = known_log.unwrap_or_else(|| logs.new_log(&first_line));
     anyhow::ensure!(
         !log.is_followed_elsewhere,
         "another machine or user follows this log, or was stopped while it did: import the log once more there, or leave {} out in Settings and \
@@ -206,7 +206,7 @@ async fn import_once(
 /// # Errors
 /// If the state cannot be read or written. A file that cannot be read is left to its import.
 pub fn find_own_host(options: &ImportOptions, paths: &[PathBuf]) -> anyhow::Result<()> {
-    let logs = KnownLogs::open(&options.known)?;
+    let logs = KnownLogs::open(&options.known, options.erased_ms)?;
     if logs.has_own_host() || !options.lines.hosts.is_empty() {
         return Ok(());
     }
@@ -278,7 +278,8 @@ impl Import<'_> {
     async fn send(&mut self, chunk: &LogChunk, source: &mut LogSource, is_live: bool) -> anyhow::Result<()> {
         let now = self.clock.now();
         let too_old = self.selector.report.too_old;
-        let batches = self.selector.select(chunk, self.read.lines(), source, now);
+        let first_limit = self.log.first_limit(self.read.lines());
+        let batches = self.selector.select(chunk, self.read.lines(), source, now, first_limit);
         self.settle().await?;
         let batches = batches?;
         let was_sent = self.log.sent_end(self.read.lines()).is_some();
@@ -290,7 +291,13 @@ impl Import<'_> {
         if batches.events.is_empty() && self.selector.report.too_old == too_old && !was_sent {
             return Ok(());
         }
-        self.log.begin(&self.read, now.as_unix_ms(), &batches, is_live || self.is_following)?;
+        self.log.begin(
+            &self.read,
+            now.as_unix_ms(),
+            self.options.accepted_since,
+            &batches,
+            is_live || self.is_following,
+        )?;
         self.claim().await?;
         self.is_following |= is_live;
         if batches.events.is_empty() {

@@ -122,17 +122,20 @@ impl<'a> LineSelector<'a> {
     }
 
     /// Returns the events of new lines. The log has `earlier` lines before them, and `source` has the later ones.
+    /// `first_limit` is the oldest time that an earlier attempt has accepted in these lines.
     pub(super) fn select(
         &mut self,
         chunk: &LogChunk,
         earlier: u64,
         source: &mut LogSource,
         now: EventTime,
+        first_limit: Option<EventTime>,
     ) -> anyhow::Result<ChunkBatches> {
         self.report.hosts.look_ahead_again();
         let mut events = Vec::with_capacity(chunk.len());
         let mut has_checked_zone = self.options.lines.timezone.is_some();
-        let mut has_checked_age = self.options.skip_older;
+        let mut has_checked_age = self.options.skip_older || first_limit.is_some();
+        let accepted_since = first_limit.or(self.options.accepted_since);
         for (at, line) in chunk.lines().enumerate() {
             let number = earlier + at as u64 + 1;
             let parsed = line.and_then(|line| self.parser.parse(line));
@@ -147,8 +150,7 @@ impl<'a> LineSelector<'a> {
             if !event.has_zone && !std::mem::replace(&mut has_checked_zone, true) {
                 self.check_timezone(&event, chunk, at, now)?;
             }
-            let Some(since) = self.options.accepted_since.filter(|since| event.time_ms < since.as_unix_ms())
-            else {
+            let Some(since) = accepted_since.filter(|since| event.time_ms < since.as_unix_ms()) else {
                 events.push(self.to_event(&event));
                 continue;
             };

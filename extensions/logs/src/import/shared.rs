@@ -3,7 +3,6 @@
 use super::ImportOptions;
 use super::known::{KnownLog, KnownLogs};
 use anyhow::Context as _;
-use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tidemark_proto::v1::{self, edges_client::EdgesClient};
 use tidemark_server::access::token::hash_secret;
@@ -13,19 +12,6 @@ const CLAIM_ATTEMPTS: u32 = 60;
 const CLAIM_PAUSE: Duration = Duration::from_secs(1);
 /// Each exchange brings a megabyte of states, which is about 30 logs.
 const MAX_EXCHANGES: usize = 1_000;
-
-/// Times of the last erasure of a site and of the last restore of its store, or 0.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct StoreEra {
-    pub(super) erased_ms: i64,
-    pub(super) restored_ms: i64,
-}
-
-impl StoreEra {
-    pub(super) fn new(erased_ms: i64, restores: &[v1::Restore]) -> Self {
-        Self { erased_ms, restored_ms: restores.iter().map(|restore| restore.at_ms).max().unwrap_or(0) }
-    }
-}
 
 /// Error: another machine has claimed the next lines of a log.
 #[derive(Debug, thiserror::Error)]
@@ -39,13 +25,13 @@ async fn exchange(options: &ImportOptions, request: v1::LogsRequest) -> anyhow::
     Ok(reply.map_err(|status| anyhow::anyhow!("{}", status.message()))?.into_inner())
 }
 
-/// Gives this machine and the cluster the latest state of each log, and sets the era of the options. Returns the site's key for visitors.
+/// Gives this machine and the cluster the latest state of each log, and sets `erased_ms` of the options. Returns the site's key for visitors.
 /// If it has none, it gets one that follows from the key of this machine. Without that, the result is empty.
 ///
 /// # Errors
 /// If the folder of the states cannot be used, or the cluster's store does not answer.
 pub async fn share_states(options: &mut ImportOptions, own_key: Option<&str>) -> anyhow::Result<String> {
-    let logs = KnownLogs::open(&options.known)?;
+    let logs = KnownLogs::open(&options.known, options.erased_ms)?;
     for _ in 0..MAX_EXCHANGES {
         let mut own = logs.all()?;
         // Folders for two spellings of the site can have the same log. The later state counts.
@@ -67,17 +53,21 @@ pub async fn share_states(options: &mut ImportOptions, own_key: Option<&str>) ->
         if !reply.newer.is_empty() {
             continue;
         }
-        let mut has_changed = false;
-        for log in &mut own {
-            has_changed |= log.follow(reply.erased_ms, &reply.restores)?;
+        let mut is_rewound = false;
+        for log in own.iter_mut().filter(|log| log.erased_ms == reply.erased_ms) {
+            is_rewound |= log.rewind_to_lost(&reply.restores)?;
         }
-        if has_changed {
+        if is_rewound {
             continue;
         }
         for log in own.iter().filter(|log| reply.wanted.contains(&log.name())) {
-            _ = publish(options, log).await;
+            if log.erased_ms == reply.erased_ms {
+                _ = publish(options, log).await;
+            } else {
+                log.delete()?;
+            }
         }
-        options.era = StoreEra::new(reply.erased_ms, &reply.restores);
+        options.erased_ms = reply.erased_ms;
         return Ok(reply.visitor_key);
     }
     anyhow::bail!("the states of the site's logs keep changing: import again when other imports have ended")

@@ -11,7 +11,7 @@ use crate::schedule::Quirk;
 use crate::traffic::{self, Event, PAGES};
 use std::io::Write as _;
 use std::path::PathBuf;
-use tidemark_logs::import::{ImportOptions, StoreEra, import};
+use tidemark_logs::import::{ImportOptions, import};
 use tidemark_logs::log::{LogFormat, ParseOptions};
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1::admin_client::AdminClient;
@@ -46,7 +46,7 @@ impl Log {
                 placement.map_err(text)?.get_ref().accepted_since_ms,
             )),
             skip_older: true,
-            era: StoreEra::default(),
+            erased_ms: 0,
         };
         import(&options, &self.path, &*host.clock(), |_| {}).await.map(drop).map_err(text)
     }

@@ -278,6 +278,14 @@ fn three_years_of_history_are_read_with_their_first_and_last_day() {
 }
 
 #[test]
+fn daily_sums_under_an_unknown_word_are_skipped_and_named() {
+    let day =
+        |day| format!("2026-05-0{day},/a,1\n2026-05-0{day},/b,{day}\n2026-05-0{day},Всього,{}\n", day + 1);
+    let export = read(&format!("date,page,views\n{}{}", day(1), day(2)));
+    assert_eq!((export.rows.iter().map(|row| row.views).sum::<u64>(), export.problems[0].line), (5, 4));
+}
+
+#[test]
 fn a_sum_is_skipped_in_any_language() {
     assert_eq!(rows(&read("name,pageviews\n/a,1\n,1\n")), ["- /a 1 -"]);
     for sum in ["Total général", "Yhteensä"] {
