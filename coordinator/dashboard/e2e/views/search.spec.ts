@@ -23,6 +23,8 @@ test.beforeAll(async () => {
     view("/mayor", HEADLINE),
     view("/ferry", "The ferry’s last trip", 3),
     view("/tram", "Last tram leaves", 40),
+    view("/checkout", "How to pay"),
+    view(`https://shop.${SITE}/checkout`, "Your basket"),
   ]);
 });
 test.afterAll(() => cluster.end());
@@ -93,6 +95,8 @@ test("the search finds stories of other times, and links without https://", asyn
   for (const [typed, headline] of [
     ["ferry's trip", "The ferry’s last trip"],
     [`${SITE}/tram?utm_source=mail`, "Last tram leaves"],
+    [`shop.${SITE}/checkout`, "Your basket"],
+    [`https://shop.${SITE}/checkout?utm_source=mail`, "Your basket"],
   ] as const) {
     await Dashboard.open(page, cluster);
     await search.fill(typed);
@@ -100,6 +104,10 @@ test("the search finds stories of other times, and links without https://", asyn
     await expect(page.getByRole("heading", { level: 1 })).toHaveText(headline);
     await expect(page.getByTestId("total-views")).toHaveText("1");
   }
+  await page.goto(cluster.url(`/?site=${SITE}&view=url`));
+  await page.getByLabel("Link of the page").fill(`shop.${SITE}/checkout`);
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText("Your basket");
 });
 
 test("a phone shows the field of the search and its results", async ({ page }) => {

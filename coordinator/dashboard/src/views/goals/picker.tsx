@@ -13,7 +13,8 @@ import { counted } from "../../text/format";
 import { inWords } from "../../text/measures";
 import { readableUrl } from "../../text/names";
 import { type Goal, MAX_NAME_CHARACTERS, type Target, targetKey, targetText } from "./goal";
-import { doubtTarget, typedPage, typedTarget } from "./target";
+import { typedPage } from "../../text/typed-page";
+import { doubtTarget, typedTarget } from "./target";
 
 /** Names that read well above a number. */
 const NAMES = { subscribe: "Subscriptions", purchase: "Purchases", signup: "Sign-ups" };

@@ -7,6 +7,7 @@ import { type Entry, entries, number, text } from "../../answers/answer";
 import { sortRows } from "../../parts/lists/order";
 import { TITLE, byPage, keyOf, pageColumns } from "../../queries/pages";
 import { linkOf, typedUrl } from "../../text/names";
+import { linkedPage } from "../../text/typed-page";
 import { ALL_URLS, type Scope, allColumns, countQuery, pagesQuery, withFilters } from "../../queries";
 
 /** Most pages that are found by their headline beyond the most viewed ones. */
@@ -23,7 +24,7 @@ export function allUrlsQuery(scope: Scope, search: string): Query {
 }
 
 export function addressFilter({ site }: Scope, search: string): Filter {
-  const link = linkOf(search, [site]);
+  const link = linkedPage(site, search);
   return { dimension: "url", ...(link ? { in: [link.url] } : { contains: typedUrl(search.trim()) }) };
 }
 
@@ -53,7 +54,7 @@ export function searchQueries(scope: Scope, search: string): Queries {
 
 /** Returns true if an address matches. */
 export function isFound(url: string, { site }: Scope, search: string): boolean {
-  const link = linkOf(search, [site]);
+  const link = linkedPage(site, search);
   return link ? url === link.url : url.includes(typedUrl(search.trim()));
 }
 

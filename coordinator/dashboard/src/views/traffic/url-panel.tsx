@@ -10,7 +10,7 @@ import { Tabs } from "../../parts/tabs";
 import { pageColumns, pageOf } from "../../queries/pages";
 import { exact } from "../../text/format";
 import { measureTitle } from "../../text/measures";
-import { linkOf } from "../../text/names";
+import { linkedPage } from "../../text/typed-page";
 import type { Address } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { AllUrls } from "./all-urls";
@@ -60,7 +60,7 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   const isSearched = Object.keys(searchQueries(scope, search)).every((name) => answers[name]);
   /** Search whose first page is opened as soon as it is found. */
   const [entered, setEntered] = useState("");
-  const link = linkOf(search, [scope.site]);
+  const link = linkedPage(scope.site, search);
   // A link opens its page even if the page has no views.
   const unread = link && others.state !== "searching" ? { site: "", url: link.url } : undefined;
   const best = found[0] ? pageOf(found[0]) : isSearched ? (others.pages[0] ?? unread) : undefined;
@@ -70,9 +70,8 @@ export function UrlPanel({ answers, address, scope, sites, navigate }: Props) {
   }, [first !== undefined]);
   const type = (typed: string) => navigate({ all: true, search: typed }, all ? "replace" : "push");
   function enter(typed: string) {
-    const link = linkOf(typed, sites);
-    if (link && link.site !== scope.site && sites.includes(link.site))
-      return navigate({ ...pageAddress(link), search: "", all: false });
+    const link = linkedPage(scope.site, typed, sites);
+    if (link && link.site !== scope.site) return navigate({ ...pageAddress(link), search: "", all: false });
     setEntered(typed);
     if (typed !== search) type(typed);
   }

@@ -23,6 +23,7 @@ import { AnswerFacts } from "../../parts/facts";
 import { dateAndTime } from "../../text/format";
 import { linkTo } from "../../parts/link";
 import { linkOf, readableUrl, typedUrl } from "../../text/names";
+import { linkedPage } from "../../text/typed-page";
 import { Figures } from "../../parts/figures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { readerFilters } from "../../state/readers";
@@ -207,12 +208,12 @@ function BylineLinks({ byline, address, navigate }: { byline: Byline } & Pick<Vi
 }
 
 /** Form for the choice of a URL. */
-export function ChooseUrl({ sites, navigate }: Pick<ViewProps, "sites" | "navigate">) {
+export function ChooseUrl({ address, sites, navigate }: Pick<ViewProps, "address" | "sites" | "navigate">) {
   const choose = (event: SubmitEvent) => {
     event.preventDefault();
     const typed = String(new FormData(event.currentTarget as HTMLFormElement).get("url")).trim();
-    const link = linkOf(typed, sites);
-    if (link) navigate({ view: "url", url: link.url, ...(sites.includes(link.site) && { site: link.site }) });
+    const link = linkedPage(address.site, typed, sites);
+    if (link) navigate({ view: "url", ...link });
     else if (typed !== "") navigate({ view: "url", url: typedUrl(typed) });
   };
   return (
