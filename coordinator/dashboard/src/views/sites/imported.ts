@@ -1,9 +1,12 @@
 // Imported days of all sites side by side.
+//
+// The view counts in the days of `*`. An imported day has the same date there as on its site, but an own view may not.
+// So the site's own days decide where its imported days end, as they do in Traffic.
 
-import { type Entry, entries, sum, text } from "../../answers/answer";
+import { type Entry, entries, seconds, sum, text } from "../../answers/answer";
 import { ifComparable } from "../../answers/completeness";
 import { VERSUS, allViews, withRows } from "../../answers/imported";
-import type { Answer, Answers, Queries } from "../../live";
+import type { Answer, Answers, Queries, Query } from "../../live";
 import type { Scope } from "../../queries";
 import {
   type ImportPlan,
@@ -16,13 +19,17 @@ import {
   withImportMeasure,
 } from "../../queries/imported";
 import { IMPORTED_VIEWS } from "../../state/schema";
+import { dateOf, startOfDay, timeText } from "../../state/zone";
+
+/** Each takes two of the 64 queries of a screen. Further sites are cut in the days of `*`. */
+const MAX_OWN_CALENDARS = 24;
 
 function canShowImports(scope: Scope): boolean {
   return fitsImports(scope) && Object.keys(scope.where).length === 0;
 }
 
 export const IMPORTS_OF_SITES: ImportPlan = {
-  findEnds: (_, answers) => (hasImportedViews(answers) ? {} : undefined),
+  findEnds: (_, answers) => (hasImportedViews(answers) ? { sites: sitesWithBoth(answers) } : undefined),
   addQueries(scope, ofView, ends) {
     const { totals } = ofView;
     const compared = comparedDays(scope.range);
@@ -35,10 +42,36 @@ export const IMPORTS_OF_SITES: ImportPlan = {
     const queries: Queries = withImportMeasure(ofView);
     if (!ends) return queries;
     const days = { ...totals, granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
-    return { ...queries, siteDays: days, siteVersus: { ...days, ...compared } };
+    const versus = { ...days, ...compared };
+    for (const site of ends.sites ?? []) {
+      queries[`days.${site}`] = inSiteZone(days, site);
+      queries[`versus.${site}`] = inSiteZone(versus, site);
+    }
+    return { ...queries, siteDays: days, siteVersus: versus };
   },
   addAnswers: (answers) => answers,
 };
+
+/** Returns the sites that have both imported and own views in the range, or in the earlier period. */
+function sitesWithBoth({ totals, ended }: Answers): string[] {
+  const rows = [
+    ...entries(totals).filter((row) => row["views"] && row[IMPORTED_VIEWS]),
+    ...entries(ended).filter((row) => row[`${VERSUS}views`] && row[VERSUS + IMPORTED_VIEWS]),
+  ];
+  return [...new Set(rows.map((row) => text(row, "site")))].sort().slice(0, MAX_OWN_CALENDARS);
+}
+
+/** Returns the query for the same dates of one site. The server reads a date in the zone of that site. */
+function inSiteZone(days: Query, site: string): Query {
+  const [from = "", to = ""] = [days.from, days.to].map((time) => (time === "now" ? time : dateOf(seconds(time))));
+  return { ...days, site, from, to };
+}
+
+/** Returns a site's own days with the times that their dates have in the view. */
+function inViewZone(days: Answer | undefined): Answer | undefined {
+  const rows = entries(days).map((row) => ({ ...row, time: timeText(startOfDay(text(row, "time").slice(0, 10))) }));
+  return days && withRows(days, days.columns, rows);
+}
 
 export interface SiteImports {
   views: number;
@@ -49,12 +82,17 @@ export interface SiteImports {
 }
 
 /** Returns the sites whose range or earlier period has imported days. */
-export function importsBySite({ siteDays, siteVersus }: Answers): Map<string, SiteImports> {
+export function importsBySite(answers: Answers): Map<string, SiteImports> {
+  const { siteDays, siteVersus } = answers;
   const sites = new Map<string, SiteImports>();
   for (const site of sitesWithImports([siteDays, siteVersus])) {
+    const pageDays = ofSite(siteDays, site);
+    const pageVersus = ofSite(siteVersus, site);
     const { imported, importedEnded } = withImportAnswers({
-      siteDays: ofSite(siteDays, site),
-      siteVersus: ofSite(siteVersus, site),
+      pageDays,
+      pageVersus,
+      siteDays: inViewZone(answers[`days.${site}`]) ?? pageDays,
+      siteVersus: inViewZone(answers[`versus.${site}`]) ?? pageVersus,
     });
     if (!imported && !importedEnded) continue;
     const days = entries(imported).map((row) => ({ ...row, views: allViews([row]) }));

@@ -49,10 +49,10 @@ export function SitesView(props: ViewProps) {
   const scope = useScope(address, schema);
   const screen = useScreenWithImports(IMPORTS_OF_SITES, props, { scope }, queriesOf(scope), { keepsComparisons: true });
   const read = screen.settings.scope;
-  const { totals, steps, active, ended, siteDays, siteVersus } = screen.answers;
+  const { totals, steps, active, ended } = screen.answers;
   const count = countOf(read);
   const { words, versusLabel } = read.range;
-  const imports = useMemo(() => importsBySite({ siteDays, siteVersus }), [siteDays, siteVersus]);
+  const imports = useMemo(() => importsBySite(screen.answers), [screen.answers]);
   const lines = useMemo(() => {
     const inDays = { ...read.range, granularity: "1d" as const };
     const imported = [...imports.values()].flatMap(({ days }) => [...seriesBy(["site"], days, count, inDays)]);
