@@ -113,6 +113,32 @@ test("Sites includes imported days in its totals, trends and file", async ({ pag
   await expect(card.getByTitle("40, and 22 a week before")).toBeVisible();
 });
 
+test("Sites ends the imported days of a site in the zone of that site", async ({ page }) => {
+  const sydney = await TestCluster.single("--site-timezone", `${SITE}=Australia/Sydney`, "--accept-late", "30d");
+  const midnight = new Date().setUTCHours(0, 0, 0, 0) - 10 * DAY_MS;
+  const imported = { url: "/mug", kind: "imported", time: midnight + 10.5 * 3_600_000, values: { imported_views: 7 } };
+  try {
+    // The first own view is on the next morning in Sydney.
+    await sydney.send([imported, { url: "/mug", time: midnight + 22 * 3_600_000 }, ...views(1, 2)]);
+    await page.goto(sydney.url(`/?site=${SITE}&view=traffic&range=30d`));
+    await expect(page.getByTestId("total-views")).toHaveText("10");
+    await page.goto(sydney.url("/?view=sites&range=30d"));
+    await expect(page.getByTestId("site-card")).toContainText("10 views, 7 imported");
+    await page.goto(sydney.url("/?view=sites&range=7d"));
+    await expect(page.getByTitle("2, and 8 a week before")).toBeVisible();
+    await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
+  } finally {
+    await sydney.end();
+  }
+});
+
+test("the search finds a page that has only imported views", async ({ page }) => {
+  await open(page, "traffic&all=1&search=p");
+  await expect(page.getByTestId("other-pages").getByRole("link")).toHaveText(["/plate"]);
+  await page.getByRole("searchbox").press("Enter");
+  await expect(page.getByTestId("total-views")).toHaveText("300");
+});
+
 test("a view without imported days says so, and compares nothing with them", async ({ page }) => {
   const notice = page.getByTestId("untold");
   for (const view of ["authors", "goals", "traffic&where.country=DE", "sites&where.country=DE"]) {

@@ -2,14 +2,17 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { type Entry, entries } from "../../answers/answer";
+import { NO_PAGE } from "../../answers/imported";
 import { client } from "../../live";
 import { answerOf } from "../../live/change";
 import { linkTo } from "../../parts/link";
 import type { ViewProps } from "../../parts/problems";
 import { type Scope, countOf, pagesQuery } from "../../queries";
+import { fitsImports } from "../../queries/imported";
 import { type Page, keyOf, pageOf, readTitle } from "../../queries/pages";
 import type { Address } from "../../state/address";
 import { rangeOf, todayOf } from "../../state/ranges";
+import { IMPORTED_VIEWS } from "../../state/schema";
 import { readableUrl } from "../../text/names";
 import { addressFilter, headlineFilters } from "./search";
 
@@ -35,7 +38,8 @@ const SEARCHING: OtherPages = { pages: [], state: "searching" };
 
 async function findPages(scope: Scope, search: string, signal: AbortSignal) {
   const count = countOf(scope);
-  const { filters = [], ...query } = pagesQuery(scope, [count], MAX_PAGES, count);
+  const measures = fitsImports(scope) ? [count, IMPORTED_VIEWS] : [count];
+  const { filters = [], ...query } = pagesQuery(scope, measures, MAX_PAGES, count);
   const conditions = [headlineFilters(scope, search), [addressFilter(scope, search)]].filter((own) => own.length > 0);
   const replies = await Promise.all(
     conditions.map((own) =>
@@ -48,7 +52,9 @@ async function findPages(scope: Scope, search: string, signal: AbortSignal) {
     ),
   );
   return {
-    rows: replies.flatMap((answer) => entries(answer)).filter((row) => row[count]),
+    rows: replies
+      .flatMap((answer) => entries(answer))
+      .filter((row) => row[count] || (row[IMPORTED_VIEWS] && row["url"] !== NO_PAGE)),
     isComplete: replies.every((answer) => answer?.facts?.complete),
   };
 }
