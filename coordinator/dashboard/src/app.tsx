@@ -18,7 +18,7 @@ import { type Address, type Filters, isSite, toggleFilter } from "./state/addres
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
 import { focusFilters } from "./parts/focus";
 import { linkTo } from "./parts/link";
-import { hidesMinutes } from "./queries/few-readers";
+import { hidesMinutes, isUnderAnHour } from "./queries/few-readers";
 import { rangeOf, rangeProblem, todayOf } from "./state/ranges";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
@@ -251,7 +251,10 @@ function problemOf({ view, range }: Address): string | undefined {
 /** Returns true if the view has minutes that a shared link may not show. */
 function isWithheld({ view, range, where }: Address): boolean {
   if (!hidesMinutes(where)) return false;
-  return !VIEW_TRAITS[view].hasRange || rangeOf(range, todayOf(Date.now() / 1_000)).granularity === "5m";
+  if (!VIEW_TRAITS[view].hasRange) return true;
+  const now = Date.now() / 1_000;
+  const shown = rangeOf(range, todayOf(now));
+  return shown.granularity === "5m" || isUnderAnHour(shown, now);
 }
 
 function HoursOnly({ address, navigate }: Pick<ViewOptions, "address" | "navigate">) {

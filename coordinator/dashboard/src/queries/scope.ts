@@ -3,10 +3,10 @@
 import { useMemo } from "preact/hooks";
 import { type Address, type Filters, parseCondition } from "../state/address";
 import { useNow, useToday } from "../state/hooks";
-import { STEP_SECONDS, rangeOf, withVersus } from "../state/ranges";
+import { rangeOf, withVersus } from "../state/ranges";
 import type { Schema } from "../state/schema";
 import { useSharedLink } from "../state/shared-link";
-import { OF_FEW_READERS } from "./few-readers";
+import { OF_FEW_READERS, isUnderAnHour } from "./few-readers";
 import { type Scope, hasNumber, measureOf } from "./index";
 
 /** Returns the same object until a setting changes. */
@@ -19,7 +19,7 @@ export function useScope(address: Address, whole: Schema, filters: Filters = add
   const moment = { ...today, now: useNow() };
   const current = withVersus(rangeOf(range, moment), versus, moment);
   const hasPage = Object.keys(filters).some((name) => parseCondition(name).dimension === "url");
-  const hidesFew = ofLink !== undefined && hasPage && current.seconds < STEP_SECONDS["1h"];
+  const hidesFew = ofLink !== undefined && hasPage && isUnderAnHour(current, moment.now);
   const schema = useMemo(
     () => ({
       ...whole,
