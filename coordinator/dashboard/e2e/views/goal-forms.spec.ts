@@ -68,6 +68,25 @@ test("a goal and its steps keep another host, and new steps show their numbers a
   });
 });
 
+test("text that is typed during the lookup of a name stays in the form", async ({ page }) => {
+  await open(page);
+  await page.getByRole("searchbox").fill("signup");
+  await page.getByRole("radio", { name: "newsletter_signup" }).check();
+  await button(page, "Save goal").click();
+  await button(page, "Add steps").click();
+  const step = page.getByRole("dialog").getByRole("combobox").first();
+  await step.fill("/cart");
+  let release = () => {};
+  const typed = new Promise<void>((resolve) => (release = resolve));
+  await page.route("**/tidemark.v1.*/*", (route) => typed.then(() => route.fallback()));
+  await step.press("Enter");
+  await expect(page.locator("form[aria-busy=true]")).toBeVisible();
+  await step.fill("newsletter_signup");
+  release();
+  await expect(button(page, "Save steps")).toBeEnabled();
+  await expect(step).toHaveValue("newsletter_signup");
+});
+
 test("a step, a goal and an author that match nothing are questioned, with the near spelling", async ({ page }) => {
   const doubts = page.getByTestId("doubt");
   await open(page);

@@ -42,6 +42,8 @@ export function ChangeForm(props: Props) {
     const found = (await findDoubts?.(fields)) ?? [];
     // The person may have cancelled during the lookup.
     if (!form.isConnected) return;
+    // A save would close the form, and lose the text that was typed during the lookup.
+    if (JSON.stringify([...new FormData(form)]) !== JSON.stringify([...fields])) return setBusy(false);
     setDoubts(found);
     if (found.every(({ problem }) => doubts.some((shown) => shown.problem === problem))) await send(form, fields);
     setBusy(false);
