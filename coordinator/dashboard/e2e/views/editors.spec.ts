@@ -440,6 +440,9 @@ test("colleagues see a note without a reload, also one that only a browser had",
   await expect.poll(() => colleague.evaluate(() => localStorage.getItem("tidemark.notes.example.com"))).toBeNull();
   await Dashboard.open(page, cluster);
   await page.getByRole("button", { name: "Delete the note “Relaunch”" }).click();
+  await expect(page.getByRole("dialog")).toContainText("“Relaunch” is deleted for your colleagues, too");
+  await expect(page.getByTestId("note")).toHaveCount(1);
+  await page.getByRole("button", { name: "Delete note" }).click();
   await expect(page.getByTestId("note")).toHaveCount(0);
   await page.getByRole("button", { name: "Add note" }).click();
   await page.getByRole("textbox", { name: "Note", exact: true }).fill("Newsletter sent");
@@ -450,6 +453,7 @@ test("colleagues see a note without a reload, also one that only a browser had",
   await page.reload();
   await expect(page.getByTestId("note")).toContainText("Newsletter sent");
   await page.getByRole("button", { name: "Delete the note" }).click();
+  await page.getByRole("button", { name: "Delete note" }).click();
   await expect(page.getByTestId("note")).toHaveCount(0);
 });
 

@@ -4,6 +4,8 @@ import { useEffect, useState } from "preact/hooks";
 import { keyOf, type Note, type Notes } from "../../state/notes";
 import { dateOf, inputOf, momentOf } from "../../state/zone";
 import { clock, stepLabel } from "../../text/format";
+import { ChangeForm } from "../changes/form";
+import { Dialog } from "../dialog";
 
 const MESSAGE_MS = 10_000;
 
@@ -17,6 +19,7 @@ interface Props extends Notes {
 
 export function NoteList({ shown, add, remove, isEditor, isAdding, onAdded }: Props) {
   const [last, setLast] = useState<{ added?: Note; problem?: string }>();
+  const [deleting, setDeleting] = useState<Note>();
   useEffect(() => {
     const timer = setTimeout(() => setLast(undefined), MESSAGE_MS);
     return () => clearTimeout(timer);
@@ -29,13 +32,13 @@ export function NoteList({ shown, add, remove, isEditor, isAdding, onAdded }: Pr
       },
       (error: Error) => setLast({ problem: `The note was not saved: ${error.message}.` }),
     );
-  const discard = (note: Note) => {
+  const ask = (note: Note) => {
     setLast(undefined);
-    remove(note).catch((error: Error) => setLast({ problem: `The note was not deleted: ${error.message}.` }));
+    setDeleting(note);
   };
   const { added, problem } = last ?? {};
   const isOutside = added !== undefined && !shown.some((note) => keyOf(note) === keyOf(added));
-  if (shown.length === 0 && !isAdding && !isOutside) return null;
+  if (shown.length === 0 && !isAdding && !isOutside && !deleting) return null;
   return (
     <div class="notes">
       {isAdding && <NewNote save={save} />}
@@ -61,7 +64,7 @@ export function NoteList({ shown, add, remove, isEditor, isAdding, onAdded }: Pr
                   type="button"
                   class="small-button"
                   aria-label={`Delete the note “${note.text}”`}
-                  onClick={() => discard(note)}
+                  onClick={() => ask(note)}
                 >
                   ×
                 </button>
@@ -70,7 +73,21 @@ export function NoteList({ shown, add, remove, isEditor, isAdding, onAdded }: Pr
           ))}
         </ul>
       )}
+      {deleting && <DeleteDialog note={deleting} remove={remove} onClose={() => setDeleting(undefined)} />}
     </div>
+  );
+}
+
+function DeleteDialog({ note, remove, onClose }: { note: Note; remove: Notes["remove"]; onClose: () => void }) {
+  return (
+    <Dialog id="change-dialog" title="Delete the note" onClose={onClose}>
+      <ChangeForm action="Delete note" isDestructive onSubmit={() => remove(note)} onClose={onClose}>
+        <p>
+          “<bdi>{note.text}</bdi>” is deleted {note.id === undefined ? "in this browser" : "for your colleagues, too"}.
+          This cannot be undone.
+        </p>
+      </ChangeForm>
+    </Dialog>
   );
 }
 
