@@ -5,7 +5,7 @@ import { own } from "../data/own";
 import type { SiteCalendar } from "../gen/tidemark/v1/services_pb";
 import { client, refusalOf } from "../live";
 import { DONE, poll } from "../live/poll";
-import { type Address, formatAddress, parseAddress } from "./address";
+import { type Address, DEFAULT_RANGE, formatAddress, parseAddress } from "./address";
 import { type Today, todayOf } from "./ranges";
 import type { Schema } from "./schema";
 import { useSession } from "./session";
@@ -31,10 +31,14 @@ export function useAddress(): [Address, Navigate] {
   // The address of the Now view has no range, so the range of the other views waits here.
   const keptRange = useRef(address.range);
   if (address.view !== "now" && address.view !== "url") keptRange.current = address.range;
+  // A page that was opened from Now has the default range, until the person chooses another one.
+  const isFromNow = useRef(false);
+  if (address.view !== "url" || address.range !== DEFAULT_RANGE) isFromNow.current = address.view === "now";
   const navigate = useCallback<Navigate>((change, how = "push") => {
     const address = parseAddress(location.search);
     const changed = typeof change === "function" ? change(address) : change;
-    const range = address.view === "now" && changed.view !== "url" ? keptRange.current : address.range;
+    const lacksRange = address.view === "now" || (address.view === "url" && isFromNow.current);
+    const range = lacksRange && (changed.view ?? address.view) !== "url" ? keptRange.current : address.range;
     const next = { ...address, range, ...changed };
     const target = location.pathname + formatAddress(next);
     if (how === "replace") history.replaceState(null, "", target);
