@@ -46,6 +46,17 @@ test("an owner has the menu for operators, and an editor does not", async ({ pag
   await post("session-by-link", { secret: (await invited.json()).secret });
   await openMenu();
   await expect(page.getByRole("navigation")).not.toContainText(/For operators|System|Check|Events/);
+  await expect(page.getByRole("link", { name: "Other product" })).toBeVisible();
+
+  // Only a company group has this right without an owner's role.
+  await page.route(/\/v1\/settings(\?|$)/, async (route) => {
+    const response = await route.fetch();
+    await route.fulfill({ response, json: { ...(await response.json()), seesEvents: true } });
+  });
+  await openMenu();
+  await expect(page.getByRole("navigation")).toContainText(/Check.*Events/);
+  await expect(page.getByRole("navigation")).not.toContainText("System");
+  await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
 test("a shared link shows a city only by the hour, in every view", async ({ page }) => {
@@ -75,4 +86,8 @@ test("a shared link shows a city only by the hour, in every view", async ({ page
   }
   await page.keyboard.type("/last FERRY");
   await expect(page.getByTestId("other-pages")).toContainText("Last ferry");
+
+  await page.clock.setFixedTime(new Date().setUTCHours(0, 30));
+  await page.goto(cluster.url(`${path}?where.city=Kiel&view=traffic&range=today`));
+  await expect(page.getByTestId("hours-only")).toBeVisible();
 });

@@ -51,6 +51,11 @@ test("Traffic keeps its range across a visit to Now", async ({ page }) => {
   await expect(page.getByTestId("now-view")).toBeVisible();
   await link(page, "Traffic").click();
   await expect(button(page, "Yesterday")).toHaveAttribute("aria-pressed", "true");
+  await link(page, "Now").click();
+  await page.getByTestId("now-view").getByTestId("url-link").first().click();
+  await expect(button(page, "24 hours")).toHaveAttribute("aria-pressed", "true");
+  await link(page, "Traffic").click();
+  await expect(button(page, "Yesterday")).toHaveAttribute("aria-pressed", "true");
 });
 
 test("a new page or country is called new", async ({ page }) => {
@@ -128,6 +133,16 @@ test("a row of Own events leads to the events of the range", async ({ page }) =>
   await expect(page.getByTestId(/^(error|partial)$/)).toHaveCount(0);
   await link(page, "Show them as they arrive").click();
   await expect(page.getByText("No event of the last hour matches")).toBeVisible();
+
+  const session = { state: "signed_in", method: "oidc", name: "Ed", allSites: true };
+  await page.route("**/session", (route) => route.fulfill({ json: session }));
+  for (const seesEvents of [false, true]) {
+    const json = { editorOf: [site], ownerOf: [], email: null, records: [], fixed: [], seesEvents };
+    await page.route(/\/v1\/settings(\?|$)/, (route) => route.fulfill({ json }));
+    await open(page, "range=1y&panel.visits=events", site);
+    await expect(page.getByRole("listitem").filter({ hasText: "add_to_cart" })).toBeVisible();
+    await expect(page.getByRole("link", { name: "add_to_cart" })).toHaveCount(Number(seesEvents));
+  }
 });
 
 test("menus have the fields of access logs only for a site with logs", async ({ page }) => {

@@ -10,7 +10,7 @@ import type { Address, ViewName } from "../state/address";
 import { NARROW, type Navigate, type Theme, useMedia } from "../state/hooks";
 import { readerFilters } from "../state/readers";
 import type { Schema } from "../state/schema";
-import { useIsOperator } from "../state/settings";
+import { useIsOperator, useSeesEvents } from "../state/settings";
 import { useSharedLink } from "../state/shared-link";
 import { duration } from "../text/format";
 import { pageOf } from "../text/names";
@@ -26,6 +26,8 @@ const WIDE_TABS = 5;
 const PHONE_TABS = 4;
 /** Views for the upkeep of a site and of the cluster. */
 const FOR_OPERATORS: ViewName[] = ["settings", "check", "events", "flow", "compare"];
+/** Views that read single events. */
+const OF_EVENTS: ViewName[] = ["check", "events"];
 const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", refused: "No answer" } as const;
 
 interface Props {
@@ -46,6 +48,8 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
   const { view } = address;
   const link = useSharedLink();
   const isOperator = useIsOperator();
+  const seesEvents = useSeesEvents();
+  const tools = FOR_OPERATORS.filter((name) => (OF_EVENTS.includes(name) ? seesEvents : isOperator || name !== "flow"));
   const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
   const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksAuthors);
   const offered = useful.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
@@ -70,11 +74,11 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
           {tabs.map(viewLink)}
           {!link && (
             <Menu id="tools" summary="More" isCurrent={[...others, ...FOR_OPERATORS].includes(view)}>
-              {isOperator && <span class="menu-heading">For editors</span>}
+              {seesEvents && <span class="menu-heading">For editors</span>}
               {others.map(viewLink)}
               <OwnVisits home={pageOf(site, "/")} />
-              {isOperator && <span class="menu-heading menu-group">For operators</span>}
-              {FOR_OPERATORS.filter((name) => isOperator || name === "settings").map(viewLink)}
+              {seesEvents && <span class="menu-heading menu-group">For operators</span>}
+              {tools.map(viewLink)}
             </Menu>
           )}
         </nav>

@@ -70,6 +70,8 @@ export interface FixedSetting {
 export interface Settings {
   editorOf: string[];
   ownerOf: string[];
+  /** True if the caller may read the single events of some site. */
+  seesEvents?: boolean;
   /** Address of the caller, which may be empty. Null unless the caller is an invited person. */
   email: string | null;
   records: OwnerRecord[];

@@ -73,6 +73,12 @@ export function useIsOperator(): boolean {
   return isToken || (settings?.ownerOf.length ?? 0) > 0;
 }
 
+/** Returns true if the person may read single events. A company group can have that right without an owner's role. */
+export function useSeesEvents(): boolean {
+  const isOperator = useIsOperator();
+  return useContext(Installation)?.seesEvents === true || isOperator;
+}
+
 /** Returns the caller's own address if the caller is the only person who owns all sites and can sign in. */
 export async function findOnlyOwner(): Promise<{ email: string } | undefined> {
   // Any name of a site lists all people for such an owner.

@@ -52,7 +52,7 @@ interface Props {
   /** Heading of a list whose rows are no filters. It has no tabs. */
   heading?: string;
   /** Returns the link of a row in such a list. */
-  link?: (value: string) => ReturnType<typeof linkTo>;
+  link?: ((value: string) => ReturnType<typeof linkTo>) | undefined;
   /** Text in place of an empty list. */
   empty?: string;
   /** Map beside the list. */

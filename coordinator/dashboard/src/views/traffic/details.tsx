@@ -8,6 +8,7 @@ import type { ViewProps } from "../../parts/problems";
 import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
 import { withPanel } from "../../state/address";
 import { AUTOMATIC_KINDS, hasKinds, isDerivedKind } from "../../state/schema";
+import { useSeesEvents } from "../../state/settings";
 import type { usePanels } from "./cards";
 import { Load } from "./load";
 import { ORDER, PANEL, VisitPages, visitPagesQueries, visitTables } from "./visit-pages";
@@ -57,6 +58,7 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 
 export function Details({ settings: { scope, opened, setOpened }, answers, address, navigate }: Props) {
   const { offered, chosen, clicks, events } = readChoice(scope);
+  const seesEvents = useSeesEvents();
   const buttons = useRef<HTMLDivElement>(null);
   // The list opens below the edge of the screen.
   useEffect(() => {
@@ -84,7 +86,9 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
           panel={KINDS}
           heading={OWN_EVENTS.title}
           empty="No events beyond views in this time range. Your pages can send their own, such as add_to_cart."
-          link={(kind) => linkTo(address, { view: "events", kind, where: scope.where }, navigate)}
+          link={
+            seesEvents ? (kind) => linkTo(address, { view: "events", kind, where: scope.where }, navigate) : undefined
+          }
           scope={events}
           dimension={KINDS.dimension}
           answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isDerivedKind(String(kind))) }}
