@@ -61,7 +61,8 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
   const kept = opened?.request === request && !events?.some(({ id }) => id === opened.event.id) ? [opened.event] : [];
   const scope = useScope({ ...address, range: "24h" }, schema);
   const told = useLive(readerQueries(scope));
-  const searched = fields.day !== "" ? "of this day" : fields.order !== "" ? `of the last ${ORDER_DAYS} days` : range && during(range);
+  const searched =
+    fields.day !== "" ? "of this day" : fields.order !== "" ? `of the last ${ORDER_DAYS} days` : range && during(range);
   const type = (name: keyof Fields, value: string) => setTyped((typed) => ({ ...typed, [name]: value }));
   const set = (name: keyof Fields, value: string) => {
     type(name, value.trim());
