@@ -156,7 +156,8 @@ async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
     };
     let (node, _) = setup.start(&[]).await;
     import(&node, 100).await;
-    setup.until_stored("data/history", 100).await;
+    // Each view but the first also has a mark of its visit.
+    setup.until_stored("data/history", 199).await;
     setup.run("backup --config node.toml --to backups").await.unwrap();
     import(&node, 150).await;
     node.kill().await;
