@@ -111,7 +111,8 @@ pub async fn import(
 ) -> anyhow::Result<ImportReport> {
     for _ in 1..MAX_STARTS {
         match import_once(options, path, clock, &mut on_progress).await {
-            Err(error) if error.is::<Overtaken>() && path.is_file() => {}
+            // A pipe cannot be read again, and `again` would count the lines once more with each attempt.
+            Err(error) if error.is::<Overtaken>() && path.is_file() && !options.again => {}
             outcome => return outcome,
         }
     }
