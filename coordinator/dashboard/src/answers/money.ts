@@ -70,7 +70,7 @@ export function formatAmount(amount: number, currency: string): string {
 export function formatMoney(money: Money): string {
   const largest = [...money].sort(([, a], [, b]) => Math.abs(b) - Math.abs(a)).slice(0, MAX_SHOWN);
   const parts = largest
-    .sort(([a], [b]) => a.localeCompare(b, "en"))
+    .sort(([a], [b]) => Number(a === INVALID) - Number(b === INVALID) || a.localeCompare(b, "en"))
     .map(([currency, amount], at) =>
       at === 0
         ? formatAmount(amount, currency)
