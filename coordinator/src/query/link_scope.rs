@@ -22,7 +22,7 @@ use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::FactField;
 use tidemark_model::query::{DEFAULT_LIMIT, Query, QueryError, split_ratio, split_statistic};
 use tidemark_model::usual::Mode;
-use tidemark_proto::v1::{self, Cause};
+use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
@@ -109,8 +109,9 @@ pub(crate) fn restrict<'a>(
     };
     caller.may(Scope::Query, &canonical::site(&query.site).map_err(|_| Forbidden::Site)?)?;
     // The dashboard says if a range has imported days. Their pages may be private ones, so only the total is shown.
-    let is_total = query.group_by.is_empty() && query.filters.is_empty();
-    if is_total && matches!(&query.measures[..], [name] if scope.shows_imported_total(name, schema)) {
+    let is_total =
+        query.group_by.is_empty() && query.filters.is_empty() && Mode::parse(&query.versus)?.is_none();
+    if is_total && matches!(&query.measures[..], [name] if is_imported_views(name, schema)) {
         return Ok(Cow::Borrowed(query));
     }
     let mut query = query.clone();
@@ -180,10 +181,6 @@ impl LinkScope {
         DIMENSIONS.contains(&name) || (name == PREVIOUS_URL && self == Self::WholeSite)
     }
 
-    fn shows_imported_total(self, measure: &str, schema: &Schema) -> bool {
-        self == Self::WholeSite && measure == IMPORTED_VIEWS && is_default(measure, schema)
-    }
-
     fn shows_field(self, name: &str, schema: &Schema) -> bool {
         let name = event_field(name);
         name == "url"
@@ -228,7 +225,7 @@ impl LinkScope {
     pub(crate) fn redact_description(self, description: &mut v1::Description, schema: &Schema) {
         description.dimensions.retain(|name| self.shows_dimension(name));
         description.measures.retain(|measure| {
-            shows_measure(&measure.name, schema) || self.shows_imported_total(&measure.name, schema)
+            shows_measure(&measure.name, schema) || is_imported_views(&measure.name, schema)
         });
         description.page_facts.retain(|name| self.shows_field(name, schema));
         description.goal_measures.clear();
@@ -236,6 +233,16 @@ impl LinkScope {
 
     /// Removes the facts about the cluster and about events outside the scope, and the hints, which are about goals.
     pub(crate) fn redact_answer(self, mut answer: v1::Answer) -> v1::Answer {
+        // Imported views are those of the whole site, so a link to a part of it learns only if there are some.
+        if self == Self::Filtered && answer.columns.iter().any(|column| column == IMPORTED_VIEWS) {
+            for value in answer.rows.iter_mut().flat_map(|row| &mut row.values) {
+                value.kind = match value.kind.take() {
+                    Some(Kind::Integer(views)) => Some(Kind::Integer(views.min(1))),
+                    time @ Some(Kind::Text(_)) => time,
+                    _ => None,
+                };
+            }
+        }
         answer.facts = answer.facts.map(|facts| v1::Facts {
             complete: facts.complete,
             shards_asked: facts.shards_asked,
@@ -276,6 +283,10 @@ fn shows_measure(name: &str, schema: &Schema) -> bool {
             }
         },
     }
+}
+
+fn is_imported_views(name: &str, schema: &Schema) -> bool {
+    name == IMPORTED_VIEWS && is_default(name, schema)
 }
 
 fn is_listed_default(name: &str, schema: &Schema) -> bool {

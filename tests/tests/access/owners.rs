@@ -342,6 +342,22 @@ async fn a_corrected_file_replaces_an_import_and_no_day_counts_twice() {
 }
 
 #[tokio::test]
+async fn a_time_zone_that_would_move_an_imported_day_is_refused() {
+    let server = OneServer::start().await;
+    let day = &SystemClock.now().minus(9 * DAY).to_string()[..10];
+    server.owner.post(&format!("/v1/imports?site={SHOP}"), format!("date,page,views\n{day},/a,7\n")).await;
+    for (zone, status) in [("Pacific/Auckland", 200), ("Pacific/Kiritimati", 400), ("Pacific/Honolulu", 200)]
+    {
+        let site = json!({"site": SHOP, "timezone": zone}).to_string();
+        assert_eq!(
+            server.owner.send(Method::POST, "/v1/settings/sites", site).await.status(),
+            status,
+            "{zone}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn records_survive_two_coordinators_an_outage_and_a_backup() {
     let members = Members::new();
     let seed = address();

@@ -86,13 +86,6 @@ pub fn put(
     if matches!((&record.content, old), (Some(Content::Removal(_)), _) | (Some(Content::Site(_)), None)) {
         author.check(version, &[ALL_SITES.to_owned()])?;
     }
-    if let Some(Content::Site(v1::AddedSite { timezone, .. })) = &record.content
-        && timezone.parse().is_ok_and(|zone| !import::fit_timezone(version, only_site(&record), &zone))
-    {
-        return Err(Refusal::Conflict(format!(
-            "imported days would get other dates in {timezone}: undo the imports, change the time zone, and import the files again"
-        )));
-    }
     if let Some(old) = old {
         // The refusal must not name the other sites of a person.
         author.check(version, &old.sites).map_err(|_| Refusal::NotOwner(ALL_SITES.to_owned()))?;

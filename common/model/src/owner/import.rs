@@ -73,22 +73,12 @@ pub fn record_id(site: &str, number: u32) -> String {
     format!("import:{site}:{number}")
 }
 
-/// Returns true if the imported days of a site keep their dates in a time zone.
-pub(super) fn fit_timezone(version: &v1::OwnerSettings, site: &str, timezone: &Timezone) -> bool {
-    imports(version, site).filter(|import| import.state() == ImportState::Stored).all(|import| {
-        let [first, last] = [import.first_ms, import.last_ms].map(EventTime::from_unix_ms);
-        keeps_dates(timezone, first, last)
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const SITE: &str = "a.example";
-
     #[test]
-    fn imported_days_keep_their_dates_in_every_zone_or_the_change_is_refused() {
+    fn every_zone_has_a_time_of_day_that_keeps_the_dates() {
         let [first, last] = [20_000, 20_400].map(|days| EventTime::from_unix_ms(days * DAY_MS));
         for name in ["Pacific/Kiritimati", "Pacific/Chatham", "Pacific/Pago_Pago", "Etc/GMT+12", "Asia/Tokyo"]
         {
@@ -96,17 +86,5 @@ mod tests {
             let time = time_of_day(&timezone, first, last);
             assert!(keeps_dates(&timezone, first.plus(time), last.plus(time)), "{name}");
         }
-        let time = time_of_day(&Timezone::default(), first, last);
-        let [first_ms, last_ms] = [first, last].map(|day| day.plus(time).as_unix_ms());
-        let import =
-            v1::Import { first_ms, last_ms, state: ImportState::Stored.into(), ..Default::default() };
-        let content = Some(Content::Import(import));
-        let record = v1::OwnerRecord { sites: vec![SITE.to_owned()], content, ..Default::default() };
-        let version = v1::OwnerSettings { records: vec![record], ..Default::default() };
-        let allows = |name: &str| fit_timezone(&version, SITE, &name.parse().unwrap());
-        assert_eq!(
-            ["Pacific/Honolulu", "Pacific/Auckland", "Pacific/Kiritimati"].map(allows),
-            [true, true, false]
-        );
     }
 }

@@ -165,7 +165,7 @@ test("a view without imported days says so, and compares nothing with them", asy
 });
 
 test("a shared link says that it lacks imported days", async ({ page }) => {
-  const body = JSON.stringify({ name: "Board", expires: "2100-01-01" });
+  const body = JSON.stringify({ name: "Ann", expires: "2100-01-01", author: "Ann" });
   const { path } = await (await fetch(cluster.url(`/v1/shared-links?site=${SITE}`), { method: "POST", body })).json();
   for (const [range, notice] of [
     [WEEK_BEFORE, NOT_INCLUDED],

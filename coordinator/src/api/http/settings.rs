@@ -3,6 +3,7 @@
 //! Each kind has a route that turns a request into a record. Rights, limits and storing are the same for all.
 
 mod corrections;
+mod imported_dates;
 mod records;
 mod sign_in;
 

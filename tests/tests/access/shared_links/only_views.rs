@@ -198,6 +198,17 @@ async fn a_link_shows_the_total_of_imported_views_and_none_of_their_pages() {
         let reply = open(&cluster, &link, &format!("{QUERY}&measures=imported_views&{parameters}")).await;
         assert_eq!(reply.status(), status, "{parameters}");
     }
+
+    let imported = json!({"site": "example.com", "url": "/a", "kind": "imported", "time": noon().now().minus(MINUTE).to_string(), "values": {"imported_views": 584}});
+    assert_eq!(cluster.http.post("/v1/events", imported.to_string()).await.0, 200);
+    let (of_author, _) = share(&cluster, json!({"author": "Ann"})).await;
+    for (link, rows) in [(link, "[[584]]"), (of_author, "[[1]]")] {
+        let [once, live] = [QUERY, WATCH].map(|route| format!("{route}&measures=imported_views"));
+        let answer = open(&cluster, &link, &once).await.text().await.unwrap();
+        assert!(answer.contains(rows), "{answer}");
+        let event = next_event(&mut open(&cluster, &link, &live).await).await;
+        assert!(event.contains(rows), "{event}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

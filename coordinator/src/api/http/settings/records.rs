@@ -1,6 +1,6 @@
 //! Requests for sites, removals, people, tokens and mails, and the JSON of all records.
 
-use super::{Draft, RecordRequest, known_site, new_token, owned_site};
+use super::{Draft, RecordRequest, imported_dates, known_site, new_token, owned_site};
 use crate::api::extension::FixedKind;
 use crate::api::http::AppState;
 use crate::api::http::site_records::{random_bytes, short_line};
@@ -72,6 +72,7 @@ impl RecordRequest for NewSite {
                 format!("are too many: give at most {MAX_ORIGINS}"),
             ));
         }
+        Box::pin(imported_dates::check(app, caller, &site, &timezone)).await?;
         let content = Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins });
         Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(site, content) })
     }
