@@ -157,8 +157,9 @@ impl Node {
         let routes = running.routes(services, &parts)?;
         #[cfg(test)]
         let context = running.context.clone();
-        tracing::info!(node = %id, %address, shards = running.context.shards.len(), "the node serves");
+        // The startup server closes its connections, so a script that waits for this line must not reach it.
         startup.finish().await;
+        tracing::info!(node = %id, %address, shards = running.context.shards.len(), "the node serves");
 
         let query_budgets = Arc::clone(&running.context.query_budgets);
         let view = parts.membership.view();
