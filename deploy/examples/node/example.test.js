@@ -66,7 +66,7 @@ suite("with a node", TIMEOUT, () => {
     const lines = Array.from({ length: 25_000 }, (_, number) =>
       JSON.stringify({ site: "example.com", url: `/${number % 3}`, visitor: `v${number % 100}`, timeMs }));
     lines.push(JSON.stringify({ site: "example.com", url: "", timeMs }));
-    lines.push(JSON.stringify({ site: "example.com", url: "/0", dimensions: { mood: "good" } }));
+    lines.push(JSON.stringify({ site: "example.com", url: "/0", values: { mood: 1 } }));
     writeFileSync(path, `${lines.join("\n")}\n`);
     const first = (await example("send", path, "--node", node.node)).stdout;
     assert.match(first, /^25001 accepted, 0 of them sent before, 1 rejected$/m);

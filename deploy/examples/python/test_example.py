@@ -91,7 +91,7 @@ class AgainstANode(unittest.TestCase):
                 event = {"site": "example.com", "url": f"/{number % 3}", "visitor": f"v{number % 100}", "timeMs": now_ms}
                 file.write(json.dumps(event) + "\n")
             file.write(json.dumps({"site": "example.com", "url": "", "timeMs": now_ms}) + "\n")
-            file.write(json.dumps({"site": "example.com", "url": "/0", "dimensions": {"mood": "good"}}) + "\n")
+            file.write(json.dumps({"site": "example.com", "url": "/0", "values": {"mood": 1}}) + "\n")
         first = self.example("send", path, "--node", self.node.node)
         self.assertIn("25001 accepted, 0 of them sent before, 1 rejected", first)
         self.assertIn("rejected: event 5000 of batch 3: missing_url", first)

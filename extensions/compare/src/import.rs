@@ -134,6 +134,13 @@ impl Import {
         self.rows.len()
     }
 
+    /// Returns the days that have views, with these.
+    pub(crate) fn views_by_day(&self) -> Vec<(Date, u64)> {
+        let days = self.rows.chunk_by(|row, next| row.day == next.day);
+        let days = days.filter_map(|rows| Some((rows[0].day?, rows.iter().map(|row| row.views).sum())));
+        days.filter(|&(_, views)| views > 0).collect()
+    }
+
     fn time(&self, day: Option<Date>) -> EventTime {
         midnight(day.unwrap_or(self.first_day)).plus(self.time_of_day)
     }

@@ -147,6 +147,8 @@ async fn an_import_replaces_the_events_of_one_that_was_interrupted_and_of_one_wi
     assert_eq!(cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], 3);
     assert_eq!(imported(&cluster, json!({})).await, json!([[200]]));
 
+    let (_, same) = cluster.http.post(IMPORTS, format!("date,page,views\n{},/a,100\n", date(5))).await;
+    assert_eq!([&same["known"], &same["stored"]], [1, 0], "{same}");
     let (_, reply) = cluster.http.post(IMPORTS, format!("date,page,views\n{},/b,7\n", date(5))).await;
     assert_eq!((&reply["kind"], &reply["replacedViews"]), (&json!("imported-3"), &json!(100)), "{reply}");
     assert_eq!(imported(&cluster, json!({})).await, json!([[107]]));

@@ -136,8 +136,10 @@ async fn post(
         });
         number = storing.await.map_err(|error| ApiError::of(Code::Internal, error, None))??;
     }
-    reply["id"] = record_id(&site, number).into();
-    reply["kind"] = import_kind(number).into();
+    if number > 0 {
+        reply["id"] = record_id(&site, number).into();
+        reply["kind"] = import_kind(number).into();
+    }
     Ok(Json(reply))
 }
 

@@ -39,7 +39,7 @@ pub(super) struct ImportJob {
 /// Effect of an import.
 pub(super) struct Plan {
     pub(super) record: v1::Import,
-    /// The record exists, and all its views count.
+    /// The same numbers count already. The number of the record is 0 if they have none.
     pub(super) is_known: bool,
     pub(super) replaced_views: u64,
 }
@@ -86,12 +86,22 @@ impl ImportJob {
         if let Some(earlier) = import::imports(&settings.version, &self.site).find(is_whole) {
             return Ok(Plan { record: earlier.clone(), is_known: true, replaced_views: 0 });
         }
+        // Imports of earlier releases and of other programs have no record, and so no digest.
+        let days = self.views_by_day(&record).await?;
+        let has_record = import::imports(&settings.version, &self.site)
+            .any(|earlier| counting.contains_key(&earlier.number));
+        if !has_record && !days.is_empty() && days == import.views_by_day() {
+            return Ok(Plan { record, is_known: true, replaced_views: 0 });
+        }
+        if days.iter().map(|(_, views)| views).sum::<u64>() > counting.values().sum() {
+            let message = "some of these days have an earlier import that is kept only as sums, and cannot be replaced: import other days";
+            return Err(ApiError::of(Code::FailedPrecondition, message, None));
+        }
         if self.has_regions && !counting.is_empty() {
             let message = "these days were imported before, and other regions would count both imports: undo the earlier one, and leave it out \
                            in each other region";
             return Err(ApiError::of(Code::FailedPrecondition, message, None));
         }
-        // Some imports have no record: those of other programs, and of earlier releases.
         let stored = v1::Query { uncorrected: true, ..days_of(&record) };
         record.replaces = self.views_by_import(stored.clone()).await?.into_keys().collect();
         let all = self
@@ -138,6 +148,17 @@ impl ImportJob {
         let id = import::record_id(&self.site, number);
         self.api.change_settings(|version| change::finish_import(version, &id)).await?;
         Ok(number)
+    }
+
+    /// Returns the days of a record that have imported views, with these.
+    async fn views_by_day(&self, record: &v1::Import) -> Result<Vec<(Date, u64)>, ApiError> {
+        let measures = vec![IMPORTED_VIEWS.to_owned()];
+        let rows = self.ask(v1::Query { granularity: "1d".to_owned(), measures, ..days_of(record) }).await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| Some((day(row)?, count(row, 1))))
+            .filter(|&(_, views)| views > 0)
+            .collect())
     }
 
     /// Returns the views of each import in the range of a query, by its number.
