@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
-use tidemark_model::data::web::canonical::is_same_site;
+use tidemark_model::data::web::canonical::{is_same_site, site_name};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -77,7 +77,9 @@ impl KnownLogs {
     pub(in crate::import) fn new_log(&self, first_line: &[u8]) -> KnownLog {
         let erased_ms = self.erased_ms;
         let beginning = name_of(first_line);
-        let mut number = erased_ms.cast_unsigned();
+        // The identities of blocks follow from the name, and several sites may import one log.
+        let site = self.folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        let mut number = xxh3_64_with_seed(site_name(&site).as_bytes(), erased_ms.cast_unsigned());
         loop {
             number = xxh3_64_with_seed(beginning.as_bytes(), number);
             let name = format!("{beginning}-{number:016x}.json");
@@ -295,6 +297,15 @@ mod tests {
         assert_eq!(error.downcast_ref(), Some(&ChangedLog { same_lines: 2_048 }));
         let path = log(folder.path(), &logs, &lines, 3_000);
         assert_eq!(logs.find(&path, b"line 0").unwrap().map(|log| log.lines), Some(3_000));
+    }
+
+    #[test]
+    fn a_new_log_has_one_name_for_each_site() {
+        let folder = tempfile::tempdir().unwrap();
+        let [first, with_www, other] = ["a.example", "www.a.example", "b.example"]
+            .map(|site| KnownLogs::open(&folder.path().join(site), 0).unwrap().new_log(b"line 0").name());
+        assert_eq!(first, with_www);
+        assert_ne!(first, other);
     }
 
     #[test]
