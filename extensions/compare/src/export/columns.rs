@@ -119,7 +119,18 @@ impl Column {
         self.has_role(Role::Segment) && !self.has_days() || self.names_all_users && !self.has_addresses()
     }
 
-    fn has_viewed_pages(&self) -> bool {
+    /// Reports if the column has words of which neither its name nor its values tell the meaning.
+    pub(super) fn has_unknown_words(&self) -> bool {
+        let words = self.values - self.addresses - self.days - self.counts;
+        self.is_mostly(words) && self.hint.is_none() && !names::has_part(&self.key, names::NOT_SEGMENTS)
+    }
+
+    /// Reports if the column tells the page or the day of a row.
+    pub(super) fn is_key(&self) -> bool {
+        self.has_viewed_pages() || self.has_days() || self.is_named_page() || self.has_role(Role::Host)
+    }
+
+    pub(super) fn has_viewed_pages(&self) -> bool {
         self.has_addresses() && !names::has_part(&self.key, names::NOT_PAGES)
     }
 
@@ -343,7 +354,7 @@ fn position(columns: &[Column], key: &str) -> Option<usize> {
 }
 
 /// Reports if the columns are those of `website_event.csv`. They come from Umami's database, and are never translated.
-fn is_umami(columns: &[Column]) -> bool {
+pub(super) fn is_umami(columns: &[Column]) -> bool {
     ["createdat", "urlpath", "eventtype"].into_iter().all(|key| position(columns, key).is_some())
 }
 

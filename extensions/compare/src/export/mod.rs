@@ -21,6 +21,7 @@ mod names;
 mod number;
 mod records;
 mod rows;
+mod segments;
 mod tables;
 
 use columns::Columns;

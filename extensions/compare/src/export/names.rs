@@ -36,6 +36,9 @@ pub(super) const NOT_PAGES: &str =
 /// Parts of the names of columns with whole numbers that are not views.
 pub(super) const NOT_VIEWS: &str = "sess|sesi|sitzung|visit|besuch|user|uniq|entr|exit|bounce|click|klick|clic|impression|event|ereignis|\
     conver|download|type|duration|time|rate|nth|revenue|value|status|rank";
+/// Parts of the names of columns in which each view has one value, so that rows add up.
+pub(super) const NOT_SEGMENTS: &str = "titl|titel|titre|título|titolo|device|gerät|appareil|dispositivo|browser|system|country|land|pays|país|\
+    paese|region|city|language|sprache|source|quelle|medium|channel|campaign";
 
 const ALL_USERS: &str = "all users|all visits|all sessions|alle nutzer|alle besuche|tous les utilisateurs|todos los usuarios|tutti gli utenti|\
     todos os usuários|todos os utilizadores|alle gebruikers|wszyscy użytkownicy|všichni uživatelé|alla användare|alle brugere|alle brukere|\
@@ -105,19 +108,19 @@ pub(super) fn has_part(normal_name: &str, parts: &str) -> bool {
 }
 
 pub(super) fn is_all_users(text: &str) -> bool {
-    is_one_of(text, ALL_USERS)
+    is_listed(text, ALL_USERS)
 }
 
 pub(super) fn is_sum(text: &str) -> bool {
-    is_one_of(text.trim_end_matches([':', ' ']), SUMS)
+    is_listed(text.trim_end_matches([':', ' ']), SUMS)
 }
 
 /// Reports if a text is Matomo's word for the pages beyond its limit.
 pub(super) fn is_others(text: &str) -> bool {
-    is_one_of(text, OTHERS)
+    is_listed(text, OTHERS)
 }
 
-fn is_one_of(text: &str, words: &str) -> bool {
+fn is_listed(text: &str, words: &str) -> bool {
     // Most texts are paths or numbers.
     if !text.starts_with(char::is_alphabetic) || text.contains('/') {
         return false;

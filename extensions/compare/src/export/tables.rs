@@ -8,7 +8,7 @@ use super::date::{self, DateOrder};
 use super::error::{list, shorten};
 use super::names::{self, Role};
 use super::records::{Position, Record, Records};
-use super::{Choice, Date, ExportError, Layout, files};
+use super::{Choice, Date, ExportError, Layout, files, segments};
 use csv::StringRecord;
 use std::collections::HashSet;
 
@@ -48,6 +48,10 @@ impl Table {
         Records::new(&text[..self.end_offset], self.delimiter, self.start)
     }
 
+    pub(super) fn is_row(&self, record: &Record) -> bool {
+        record.flaw.is_none() && record.comment().is_none() && record.fields != self.header
+    }
+
     pub(super) fn segment_in(&self, fields: &StringRecord) -> String {
         let values = self.segment_columns.iter().filter_map(|&at| fields.get(at));
         values.filter(|value| !value.is_empty()).collect::<Vec<&str>>().join(", ")
@@ -77,7 +81,7 @@ impl Table {
         }
         let mut records = self.records(text);
         while let Some(record) = records.next() {
-            if record.flaw.is_some() || record.comment().is_some() || record.fields == self.header {
+            if !self.is_row(record) {
                 continue;
             }
             let segment = self.segment_in(&record.fields);
@@ -124,13 +128,22 @@ impl Tables {
             return Err(files::other_format(text).unwrap_or_else(|| no_table(text, &survey.first_columns)));
         }
         let is_alone = survey.tables.len() == 1;
-        for table in survey.tables {
-            let segments = table.segments(text)?;
-            if segments.is_empty() {
-                self.add_candidate(&table, None, file_name, is_alone)?;
+        for mut table in survey.tables {
+            let mut title = table.title.clone();
+            let is_doubtful = table.segment_columns.is_empty();
+            if is_doubtful {
+                table.segment_columns = segments::doubtful_columns(&table, text);
             }
-            for segment in segments {
-                self.add_candidate(&table, Some(segment), file_name, is_alone)?;
+            let segments = table.segments(text)?;
+            for segment in &segments {
+                self.add_candidate(&table, Some(shorten(segment)), Some(segment.clone()), file_name, false)?;
+            }
+            if is_doubtful && !segments.is_empty() {
+                let columns = table.segment_columns.iter().map(|&at| table.columns[at].name.clone());
+                title = Some(format!("sum over {}", list(&Vec::from_iter(columns))));
+            }
+            if is_doubtful || segments.is_empty() {
+                self.add_candidate(&table, title, None, file_name, is_alone && segments.is_empty())?;
             }
             self.tables.push(Table { file, ..table });
         }
@@ -141,6 +154,7 @@ impl Tables {
     fn add_candidate(
         &mut self,
         table: &Table,
+        title: Option<String>,
         segment: Option<String>,
         file_name: &str,
         is_alone: bool,
@@ -149,12 +163,11 @@ impl Tables {
             return Err(ExportError::TooManyTables);
         }
         let line = table.start.lines_before + 1;
-        let title = segment.as_deref().map(shorten).or_else(|| table.title.clone());
         let title = title.unwrap_or_else(|| format!("table at line {line}"));
         let is_for_all_users = names::is_all_users(&title);
         let mut name = match file_name {
             "" => title,
-            _ if is_alone && segment.is_none() => file_name.to_owned(),
+            _ if is_alone => file_name.to_owned(),
             _ => format!("{file_name}: {title}"),
         };
         if self.has_name(&name) {

@@ -79,7 +79,7 @@ impl ImportJob {
     pub(super) async fn plan(&self, import: &Import) -> Result<Plan, ApiError> {
         let mut record = import.record();
         let settings = self.api.settings().unwrap_or_default();
-        let counting = self.views_by_import(days_of(&record)).await?;
+        let counting = self.views_by_import(query_for_days(&record)).await?;
         let is_whole = |earlier: &&v1::Import| {
             earlier.digest == record.digest && counting.get(&earlier.number) == Some(&record.views)
         };
@@ -102,7 +102,7 @@ impl ImportJob {
                            in each other region";
             return Err(ApiError::of(Code::FailedPrecondition, message, None));
         }
-        let stored = v1::Query { uncorrected: true, ..days_of(&record) };
+        let stored = v1::Query { uncorrected: true, ..query_for_days(&record) };
         record.replaces = self.views_by_import(stored.clone()).await?.into_keys().collect();
         let all = self
             .views_by_import(v1::Query { from: self.since.to_string(), to: "now".to_owned(), ..stored })
@@ -117,7 +117,7 @@ impl ImportJob {
 
     /// Sends the events, and lets them count once the cluster has exactly their views. Returns the number of the import.
     pub(super) async fn store(&self, import: &Import, planned: v1::Import) -> Result<u32, ApiError> {
-        let stored = v1::Query { uncorrected: true, ..days_of(&planned) };
+        let stored = v1::Query { uncorrected: true, ..query_for_days(&planned) };
         let views = planned.views;
         let record = v1::OwnerRecord {
             sites: vec![self.site.clone()],
@@ -153,7 +153,8 @@ impl ImportJob {
     /// Returns the days of a record that have imported views, with these.
     async fn views_by_day(&self, record: &v1::Import) -> Result<Vec<(Date, u64)>, ApiError> {
         let measures = vec![IMPORTED_VIEWS.to_owned()];
-        let rows = self.ask(v1::Query { granularity: "1d".to_owned(), measures, ..days_of(record) }).await?;
+        let rows =
+            self.ask(v1::Query { granularity: "1d".to_owned(), measures, ..query_for_days(record) }).await?;
         Ok(rows
             .iter()
             .filter_map(|row| Some((day(row)?, count(row, 1))))
@@ -196,7 +197,7 @@ impl ImportJob {
     }
 }
 
-fn days_of(import: &v1::Import) -> v1::Query {
+fn query_for_days(import: &v1::Import) -> v1::Query {
     let [from, to] = [import.from_ms, import.to_ms].map(|ms| EventTime::from_unix_ms(ms).to_string());
     v1::Query { from, to, ..v1::Query::default() }
 }

@@ -55,6 +55,30 @@ fn tables_and_segments_without_one_for_all_users_are_a_question() {
 }
 
 #[test]
+fn an_unknown_column_that_repeats_pages_may_have_segments_and_is_a_question() {
+    let text = "Közönség,Nap,Oldal,Megtekintések\nMinden felhasználó,20261201,/a,5\nMinden felhasználó,20261202,/a,7\n\
+        Mobil,20261202,/a,2\n";
+    assert_eq!(refusal(text), "choose the table: Minden felhasználó, Mobil, sum over Közönség");
+    for (table, views) in [("Minden felhasználó", 12), ("sum over Közönség", 14)] {
+        let choice = Choice { table: Some(table.to_owned()), ..Choice::default() };
+        let export = Export::read(text.as_bytes(), &choice).unwrap();
+        assert_eq!(export.rows.iter().map(|row| row.views).sum::<u64>(), views);
+    }
+}
+
+#[test]
+fn columns_that_cannot_have_segments_are_added_up() {
+    let countries: Vec<String> = ('a'..='k').map(|name| format!("/a,{name},1\n")).collect();
+    for (text, views) in [
+        ("page,Device category,views\n/a,desktop,1\n/a,mobile,2\n", 3),
+        ("page,Rovat,views\n/a,Sport,1\n/b,Világ,2\n", 3),
+        (&format!("page,Ország,views\n{}", countries.concat()), 11),
+    ] {
+        assert_eq!(read(text).rows.iter().map(|row| row.views).sum::<u64>(), views, "{text}");
+    }
+}
+
+#[test]
 fn a_repeated_header_continues_a_table_unless_rows_repeat() {
     let first = "date,page,views\n2026-12-01,/a,1\n";
     let joined = read(&format!("{first}date,page,views\n2026-12-02,/a,2\n"));

@@ -16,7 +16,7 @@ const UMAMI: &str = "website_id,session_id,hostname,url_path,url_query,referrer_
     w,s3,example.com,/#top,p=17,/from,B,1,,,12/20/2026 11:00\n";
 
 #[test]
-fn of_two_tables_of_google_analytics_only_that_of_all_users_counts() {
+fn only_the_table_of_all_users_counts_in_a_file_of_google_analytics() {
     let export = read(TWO_TABLES);
     assert_eq!(rows(&export), ["2026-12-01 / 100 -", "2026-12-01 /a 50 -"]);
     assert_eq!(export.layout.tables, ["Mobile traffic", "All Users"]);
@@ -30,7 +30,7 @@ fn of_two_tables_of_google_analytics_only_that_of_all_users_counts() {
 }
 
 #[test]
-fn of_a_column_of_segments_only_that_of_all_users_counts() {
+fn only_all_users_count_in_a_column_of_segments() {
     for (column, all) in [("Segment", "All Users"), ("Yleisö", "Kaikki käyttäjät")] {
         let export = read(&format!(
             "{column},Date,Page path,Views\n,,,240,Grand total\nMobile,20261201,/,90\n{all},20261201,/,150\n"
@@ -41,7 +41,7 @@ fn of_a_column_of_segments_only_that_of_all_users_counts() {
 }
 
 #[test]
-fn of_segments_side_by_side_only_that_of_all_users_counts() {
+fn only_all_users_count_among_segments_side_by_side() {
     let export =
         read(",Segment,Mobile,All Users,Totals\nDate,Page path,Views,Views,Views\n20261201,/,90,150,240\n");
     assert_eq!(rows(&export), ["2026-12-01 / 150 -"]);
