@@ -4,6 +4,10 @@
 //! `logs/<hash of the site>/erased` has the time of the site's last erasure. `log-keys/<hash of the site>` has their key for visitors.
 //! Backups leave the keys out, because a key and a hash together let a reader's address be guessed.
 
+mod copies;
+
+pub use copies::StateCopies;
+
 use crate::store::{CreateOutcome, Store, StoreError};
 use std::collections::BTreeMap;
 use tidemark_model::data::time::EventTime;
@@ -21,12 +25,19 @@ fn site_path(folder: &str, site: &str) -> String {
     format!("{folder}/{:032x}", xxh3_128(site.as_bytes()))
 }
 
-fn state_path(site: &str, name: &str, progress: u64) -> String {
-    format!("{}/{name}.{progress}", site_path(FOLDER, site))
+fn state_path(folder: &str, name: &str, progress: u64) -> String {
+    format!("{folder}/{name}.{progress}")
 }
 
-fn erasure_path(site: &str) -> String {
-    format!("{}/erased", site_path(FOLDER, site))
+/// Returns the folder, the name and the progress of a state.
+fn parse_path(path: &str) -> Option<(&str, &str, u64)> {
+    let (folder, file) = path.rsplit_once('/')?;
+    let (name, progress) = file.split_once('.')?;
+    Some((folder, name, progress.parse().ok()?))
+}
+
+fn erasure_path(folder: &str) -> String {
+    format!("{folder}/erased")
 }
 
 /// Returns true for a name that is safe within a path.
@@ -35,11 +46,10 @@ pub fn is_name(name: &str) -> bool {
 }
 
 /// Returns the name and the progress of each stored state, ascending.
-async fn list(store: &Store, site: &str) -> Result<Vec<(String, u64)>, StoreError> {
+async fn list(store: &Store, folder: &str) -> Result<Vec<(String, u64)>, StoreError> {
     let mut states = Vec::new();
-    for object in store.list(&site_path(FOLDER, site)).await? {
-        let file = object.path.rsplit('/').next().and_then(|file| file.split_once('.'));
-        states.extend(file.and_then(|(name, progress)| Some((name.to_owned(), progress.parse().ok()?))));
+    for object in store.list(folder).await? {
+        states.extend(parse_path(&object.path).map(|(_, name, progress)| (name.to_owned(), progress)));
     }
     states.sort_unstable();
     Ok(states)
@@ -50,10 +60,19 @@ async fn list(store: &Store, site: &str) -> Result<Vec<(String, u64)>, StoreErro
 /// # Errors
 /// See [`StoreError`]. Retries are idempotent.
 pub async fn write(store: &Store, site: &str, log: v1::LogState) -> Result<Option<v1::LogState>, StoreError> {
-    let outcome = store.create(&state_path(site, &log.name, log.progress), log.state.clone()).await?;
+    write_in(store, &site_path(FOLDER, site), log).await
+}
+
+async fn write_in(
+    store: &Store,
+    folder: &str,
+    log: v1::LogState,
+) -> Result<Option<v1::LogState>, StoreError> {
+    let outcome = store.create(&state_path(folder, &log.name, log.progress), log.state.clone()).await?;
     // The path is also free after a later state has deleted it. That one is in the list.
-    for (name, progress) in list(store, site).await?.into_iter().rev().filter(|(name, _)| *name == log.name) {
-        let path = state_path(site, &name, progress);
+    for (name, progress) in list(store, folder).await?.into_iter().rev().filter(|(name, _)| *name == log.name)
+    {
+        let path = state_path(folder, &name, progress);
         if progress > log.progress {
             return Ok(Some(v1::LogState { name, progress, state: store.get(&path).await? }));
         } else if progress < log.progress {
@@ -71,7 +90,11 @@ pub async fn write(store: &Store, site: &str, log: v1::LogState) -> Result<Optio
 /// # Errors
 /// See [`StoreError`].
 pub async fn erased_ms(store: &Store, site: &str) -> Result<i64, StoreError> {
-    match store.get(&erasure_path(site)).await {
+    erased_ms_in(store, &site_path(FOLDER, site)).await
+}
+
+async fn erased_ms_in(store: &Store, folder: &str) -> Result<i64, StoreError> {
+    match store.get(&erasure_path(folder)).await {
         Err(error) if error.is_not_found() => Ok(0),
         bytes => Ok(String::from_utf8_lossy(&bytes?).parse().unwrap_or(0)),
     }
@@ -82,8 +105,9 @@ pub async fn erased_ms(store: &Store, site: &str) -> Result<i64, StoreError> {
 /// # Errors
 /// See [`StoreError`].
 pub async fn compare(store: &Store, site: &str, known: &[v1::LogState]) -> Result<v1::LogsReply, StoreError> {
+    let folder = &site_path(FOLDER, site);
     // The latest state of a log comes last, and stays.
-    let stored = BTreeMap::from_iter(list(store, site).await?);
+    let stored = BTreeMap::from_iter(list(store, folder).await?);
     let known = BTreeMap::from_iter(known.iter().map(|log| (&log.name, log.progress)));
     let lacking = known.iter().filter(|&(&name, progress)| stored.get(name) < Some(progress));
     let mut reply =
@@ -93,7 +117,7 @@ pub async fn compare(store: &Store, site: &str, known: &[v1::LogState]) -> Resul
         if bytes >= REPLY_BYTES {
             break;
         }
-        let state = store.get(&state_path(site, name, progress)).await?;
+        let state = store.get(&state_path(folder, name, progress)).await?;
         bytes += state.len();
         reply.newer.push(v1::LogState { name: name.clone(), progress, state });
     }
@@ -116,9 +140,10 @@ pub async fn agree_on_key(store: &Store, site: &str, proposal: String) -> Result
 /// # Errors
 /// See [`StoreError`].
 pub async fn erase(store: &Store, site: &str, now: EventTime) -> Result<(), StoreError> {
-    store.put(&erasure_path(site), now.as_unix_ms().to_string().into()).await?;
-    for (name, progress) in list(store, site).await? {
-        store.delete(&state_path(site, &name, progress)).await?;
+    let folder = &site_path(FOLDER, site);
+    store.put(&erasure_path(folder), now.as_unix_ms().to_string().into()).await?;
+    for (name, progress) in list(store, folder).await? {
+        store.delete(&state_path(folder, &name, progress)).await?;
     }
     store.delete(&site_path(KEYS, site)).await
 }

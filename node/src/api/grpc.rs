@@ -31,7 +31,7 @@ use crate::replication::peers::Peers;
 use crate::replication::router::Router;
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardResources;
-use crate::upkeep::SettingsCache;
+use crate::upkeep::{LogCopies, SettingsCache};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -66,6 +66,7 @@ pub(crate) struct Inner {
     pub(crate) resources: Arc<ShardResources>,
     pub(crate) history: Arc<NodeHistory>,
     pub(crate) settings: Arc<SettingsCache>,
+    pub(crate) log_copies: Arc<LogCopies>,
     pub(crate) replication: Replication,
     pub(crate) completeness: Arc<Completeness>,
     /// True once the shards have counted the journal.

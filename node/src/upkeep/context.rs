@@ -33,6 +33,7 @@ pub(crate) struct TaskContext {
     pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) job_contexts: JobContexts,
     pub(crate) settings: Arc<super::SettingsCache>,
+    pub(crate) log_copies: Arc<super::LogCopies>,
     pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) query_budgets: Arc<QueryBudgets>,

@@ -56,6 +56,15 @@ impl Setup {
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
 
+    /// Imports a log with the states of a machine.
+    async fn import(&self, node: &Process, machine: &str, log: &str) {
+        std::fs::write(self.path("access.log"), log).unwrap();
+        let node = node.address(READY_NODE);
+        self.run(&format!("import access.log --site example.com --state {machine} --node {node}"))
+            .await
+            .unwrap();
+    }
+
     async fn until_stored(&self, store: &str, events: u64) {
         let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
@@ -142,24 +151,21 @@ async fn a_node_goes_back_to_yesterday_and_forward_again() {
     assert_eq!(views(&http).await, 150);
 }
 
+fn log_line(time: EventTime) -> String {
+    let request = json!({"method": "GET", "uri": "/", "headers": {"User-Agent": ["Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"]}});
+    format!("{}\n", json!({"time": time.to_string(), "request": request, "status": 200}))
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
     let setup = Setup::new();
-    let request = json!({"method": "GET", "uri": "/", "headers": {"User-Agent": ["Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"]}});
-    let time = SystemClock.now().minus(DAY * 3 / 2).to_string();
-    let line = format!("{}\n", json!({"time": time, "request": request, "status": 200}));
-    let import = async |node: &Process, lines: usize| {
-        std::fs::write(setup.path("access.log"), line.repeat(lines)).unwrap();
-        let command =
-            format!("import access.log --site example.com --state state --node {}", node.address(READY_NODE));
-        setup.run(&command).await.unwrap();
-    };
+    let time = SystemClock.now().minus(DAY * 3 / 2);
     let (node, _) = setup.start(&[]).await;
-    import(&node, 100).await;
+    setup.import(&node, "ann", &log_line(time).repeat(100)).await;
     // Each view but the first also has a mark of its visit.
     setup.until_stored("data/history", 199).await;
     setup.run("backup --config node.toml --to backups").await.unwrap();
-    import(&node, 150).await;
+    setup.import(&node, "ann", &log_line(time).repeat(150)).await;
     node.kill().await;
 
     setup.run("restore --from backups --store restored").await.unwrap();
@@ -167,9 +173,30 @@ async fn after_a_restore_an_import_sends_the_lines_that_the_backup_lacks() {
         setup.start(&["--store", &setup.path("restored"), "--data", &setup.path("empty")]).await;
     assert_eq!(views(&http).await, 100);
     for lines in [150, 160, 160] {
-        import(&node, lines).await;
+        setup.import(&node, "ann", &log_line(time).repeat(lines)).await;
         assert_eq!(views(&http).await, lines);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_restore_another_machine_does_not_repeat_the_lines_that_a_journal_has() {
+    let setup = Setup::new();
+    let old_lines = log_line(SystemClock.now().minus(DAY * 3 / 2)).repeat(100);
+    let new_line = log_line(SystemClock.now());
+    let (node, _) = setup.start(&[]).await;
+    setup.import(&node, "ann", &old_lines).await;
+    setup.until_stored("data/history", 199).await;
+    setup.run("backup --config node.toml --to backups").await.unwrap();
+    setup.import(&node, "ann", &format!("{old_lines}{}", new_line.repeat(50))).await;
+    node.kill().await;
+
+    setup.run("restore --from backups --store restored").await.unwrap();
+    let (node, http) = setup.start(&["--store", &setup.path("restored")]).await;
+    setup.import(&node, "job", &format!("{old_lines}{}", new_line.repeat(100))).await;
+    assert_eq!(
+        http.rows(json!({"site": "example.com", "from": "-5d", "measures": ["views"]})).await[0][0],
+        200
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -122,8 +122,7 @@ impl v1::edges_server::Edges for EdgeService {
         request: Request<v1::LogsRequest>,
     ) -> Result<Response<v1::LogsReply>, Status> {
         let caller = Caller::of(request.extensions());
-        let store = self.node.settings.store().map_err(Status::unavailable)?;
-        logs::exchange(store, &caller, request.into_inner()).await.map(Response::new)
+        logs::exchange(&self.node, &caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn check_in(
