@@ -132,6 +132,48 @@ test("Sites ends the imported days of a site in the zone of that site", async ({
   }
 });
 
+test("Sites ends the imported days in the zone of each of 200 sites, or says that it cannot", async ({ page }) => {
+  const inRegions = (regions: RegExp) => Intl.supportedValuesOf("timeZone").filter((zone) => regions.test(zone));
+  const [east, west] = [inRegions(/^Asia\//), inRegions(/^America\/(Argentina|Indiana)\//)];
+  const midnight = new Date().setUTCHours(0, 0, 0, 0) - 10 * DAY_MS;
+  const imported = { url: "/mug", kind: "imported", time: midnight + 10.5 * 3_600_000, values: { imported_views: 7 } };
+  // The first own view is on the day after the imported one only in the east. In UTC it is the other way round.
+  const sites = Array.from({ length: 200 }, (_, n) =>
+    n % 2 === 0
+      ? { site: `east-${n}.example`, zone: east[n % east.length], hour: 23.5 }
+      : { site: `west-${n}.example`, zone: west[n % west.length], hour: 25 },
+  );
+  const zones = sites.map(({ site, zone }) => `${site}=${zone}`).join();
+  const many = await TestCluster.single("--site-timezone", zones, "--accept-late", "30d");
+  const cards = page.getByTestId("site-card");
+  try {
+    await many.send(
+      sites.flatMap(({ site, hour }) => [
+        { ...imported, site },
+        { site, url: "/mug", time: midnight + hour * 3_600_000 },
+        ...views(2, 2, site),
+      ]),
+    );
+    for (const [site, total] of Object.entries({ "east-198.example": "10", "west-199.example": "3" })) {
+      await page.goto(many.url(`/?site=${site}&view=traffic&range=30d`));
+      await expect(page.getByTestId("total-views")).toHaveText(total);
+    }
+    await page.goto(many.url("/?view=sites&range=30d"));
+    await expect(cards.filter({ hasText: /east.*10 views, 7 imported/ })).toHaveCount(100);
+    await expect(cards.filter({ hasText: /west.*3 views/ })).toHaveCount(100);
+
+    await page.route(/Screens\/Ask/, (route) => route.abort());
+    await page.goto(many.url("/?site=east-0.example&view=sites&range=7d"));
+    await expect(page.getByTestId("partial")).toContainText("Some numbers are missing");
+    await page.unroute(/Screens\/Ask/);
+    await expect(cards.filter({ hasText: "east" }).getByTitle("2, and 8 a week before")).toHaveCount(100);
+    await expect(cards.filter({ hasText: "west" }).getByTitle("8 a week before")).toHaveCount(0);
+    await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
+  } finally {
+    await many.end();
+  }
+});
+
 test("the search finds a page that has only imported views", async ({ page }) => {
   await open(page, "traffic&all=1&search=p");
   await expect(page.getByTestId("other-pages").getByRole("link")).toHaveText(["/plate"]);

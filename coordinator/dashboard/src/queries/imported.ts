@@ -31,8 +31,6 @@ const REAL_PAGES = { dimension: "url", notIn: [NO_PAGE] };
 export interface ImportEnds {
   range?: string | undefined;
   earlier?: string | undefined;
-  /** In the Sites view: the sites whose own days decide the end. */
-  sites?: string[];
 }
 
 /** Steps by which a view includes imported days. */

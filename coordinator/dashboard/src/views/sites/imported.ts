@@ -7,6 +7,7 @@ import { type Entry, entries, seconds, sum, text } from "../../answers/answer";
 import { ifComparable } from "../../answers/completeness";
 import { VERSUS, allViews, withRows } from "../../answers/imported";
 import type { Answer, Answers, Queries, Query } from "../../live";
+import { usePolled } from "../../live/polled";
 import type { Scope } from "../../queries";
 import {
   type ImportPlan,
@@ -21,15 +22,14 @@ import {
 import { IMPORTED_VIEWS } from "../../state/schema";
 import { dateOf, startOfDay, timeText } from "../../state/zone";
 
-/** Each takes two of the 64 queries of a screen. Further sites are cut in the days of `*`. */
-const MAX_OWN_CALENDARS = 24;
+const BY_DAY = { granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
 
 function canShowImports(scope: Scope): boolean {
   return fitsImports(scope) && Object.keys(scope.where).length === 0;
 }
 
 export const IMPORTS_OF_SITES: ImportPlan = {
-  findEnds: (_, answers) => (hasImportedViews(answers) ? { sites: sitesWithBoth(answers) } : undefined),
+  findEnds: (_, answers) => (hasImportedViews(answers) ? {} : undefined),
   addQueries(scope, ofView, ends) {
     const { totals } = ofView;
     const compared = comparedDays(scope.range);
@@ -41,36 +41,33 @@ export const IMPORTS_OF_SITES: ImportPlan = {
     }
     const queries: Queries = withImportMeasure(ofView);
     if (!ends) return queries;
-    const days = { ...totals, granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
-    const versus = { ...days, ...compared };
-    for (const site of ends.sites ?? []) {
-      queries[`days.${site}`] = inSiteZone(days, site);
-      queries[`versus.${site}`] = inSiteZone(versus, site);
-    }
-    return { ...queries, siteDays: days, siteVersus: versus };
+    const days = { ...totals, ...BY_DAY };
+    return { ...queries, siteDays: days, siteVersus: { ...days, ...compared } };
   },
   addAnswers: (answers) => answers,
 };
 
-/** Returns the sites that have both imported and own views in the range, or in the earlier period. */
-function sitesWithBoth({ totals, ended }: Answers): string[] {
-  const rows = [
-    ...entries(totals).filter((row) => row["views"] && row[IMPORTED_VIEWS]),
-    ...entries(ended).filter((row) => row[`${VERSUS}views`] && row[VERSUS + IMPORTED_VIEWS]),
-  ];
-  return [...new Set(rows.map((row) => text(row, "site")))].sort().slice(0, MAX_OWN_CALENDARS);
+/** Returns the days of each site with imported views, in the zone of that site. Undefined until all have arrived. */
+export function useOwnDays({ range }: Scope, { totals, ended }: Answers): Answers | undefined {
+  const queries: Queries = {};
+  for (const site of [...sitesWithImports([totals, ended])].sort()) {
+    queries[`days.${site}`] = inSiteZone(site, { from: range.from, to: range.to });
+    queries[`versus.${site}`] = inSiteZone(site, { ...comparedDays(range) });
+  }
+  // A new import must not wait for the next poll.
+  return usePolled(queries, `${sum(entries(totals), IMPORTED_VIEWS)} ${sum(entries(ended), VERSUS + IMPORTED_VIEWS)}`);
 }
 
 /** Returns the query for the same dates of one site. The server reads a date in the zone of that site. */
-function inSiteZone(days: Query, site: string): Query {
-  const [from = "", to = ""] = [days.from, days.to].map((time) => (time === "now" ? time : dateOf(seconds(time))));
-  return { ...days, site, from, to };
+function inSiteZone(site: string, period: Pick<Query, "from" | "to" | "versus">): Query {
+  const [from = "", to = ""] = [period.from, period.to].map((time) => (time === "now" ? time : dateOf(seconds(time))));
+  return { ...period, ...BY_DAY, site, from, to };
 }
 
-/** Returns a site's own days with the times that their dates have in the view. */
+/** Returns a site's own days with the times that their dates have in the view. A failed query has none. */
 function inViewZone(days: Answer | undefined): Answer | undefined {
   const rows = entries(days).map((row) => ({ ...row, time: timeText(startOfDay(text(row, "time").slice(0, 10))) }));
-  return days && withRows(days, days.columns, rows);
+  return days && rows.length > 0 ? withRows(days, days.columns, rows) : undefined;
 }
 
 export interface SiteImports {

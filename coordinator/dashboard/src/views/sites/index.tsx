@@ -22,7 +22,7 @@ import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { listedSites } from "../../state/sites";
 import { readerFilters } from "../../state/readers";
-import { IMPORTS_OF_SITES, addImportedTotals, importsBySite, probedSites } from "./imported";
+import { IMPORTS_OF_SITES, addImportedTotals, importsBySite, probedSites, useOwnDays } from "./imported";
 
 /** Maximum number of sites. */
 const MAX_SITES = 200;
@@ -52,7 +52,9 @@ export function SitesView(props: ViewProps) {
   const { totals, steps, active, ended } = screen.answers;
   const count = countOf(read);
   const { words, versusLabel } = read.range;
-  const imports = useMemo(() => importsBySite(screen.answers), [screen.answers]);
+  const ownDays = useOwnDays(read, screen.answers);
+  const reported = { ...screen.reported, ...ownDays };
+  const imports = useMemo(() => importsBySite({ ...screen.answers, ...ownDays }), [screen.answers, ownDays]);
   const lines = useMemo(() => {
     const inDays = { ...read.range, granularity: "1d" as const };
     const imported = [...imports.values()].flatMap(({ days }) => [...seriesBy(["site"], days, count, inDays)]);
@@ -69,7 +71,7 @@ export function SitesView(props: ViewProps) {
     "size",
   );
   return (
-    <div class={screen.class} data-testid="sites-view">
+    <div class={ownDays ? screen.class : "view is-old"} data-testid="sites-view">
       <div class="url-head">
         <h1>All sites</h1>
         <span class="muted wide-only">{words}</span>
@@ -77,7 +79,7 @@ export function SitesView(props: ViewProps) {
         <SortButton title={measureTitle(count)} {...head("size")} />
         <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} />
       </div>
-      <Problems {...screen} />
+      <Problems {...screen} reported={reported} />
       <ul class="sites" {...useArrowKeys()}>
         {totals &&
           sorted.map((site) => {
@@ -136,7 +138,7 @@ export function SitesView(props: ViewProps) {
             );
           })}
       </ul>
-      <AnswerFacts facts={totals?.facts} answers={screen.reported} />
+      <AnswerFacts facts={totals?.facts} answers={reported} />
     </div>
   );
 }
