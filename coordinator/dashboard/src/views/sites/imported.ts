@@ -21,6 +21,7 @@ import {
 } from "../../queries/imported";
 import { IMPORTED_VIEWS } from "../../state/schema";
 import { dateOf, startOfDay, timeText } from "../../state/zone";
+import { ALL_SITES, forSitesInTotals } from "./limits";
 
 const BY_DAY = { granularity: "1d", measures: ["views", IMPORTED_VIEWS] };
 
@@ -36,12 +37,15 @@ export const IMPORTS_OF_SITES: ImportPlan = {
     if (!totals) return ofView;
     if (!canShowImports(scope) || !compared) {
       const probes = Object.entries(probeQueries(scope));
-      const bySite = probes.map(([name, probe]) => [name, { ...totals, filters: [], ...probe, site: "*" }]);
+      const bySite = probes.map(([name, probe]) => [
+        name,
+        { ...totals, filters: [], ...probe, site: "*", limit: ALL_SITES },
+      ]);
       return { ...ofView, ...Object.fromEntries(bySite) };
     }
     const queries: Queries = withImportMeasure(ofView);
     if (!ends) return queries;
-    const days = { ...totals, ...BY_DAY };
+    const days = forSitesInTotals({ ...totals, ...BY_DAY });
     return { ...queries, siteDays: days, siteVersus: { ...days, ...compared } };
   },
   addAnswers: (answers) => answers,
@@ -50,7 +54,8 @@ export const IMPORTS_OF_SITES: ImportPlan = {
 /** Returns the days of each site with imported views, in the zone of that site. Undefined until all have arrived. */
 export function useOwnDays({ range }: Scope, { totals, ended }: Answers): Answers | undefined {
   const queries: Queries = {};
-  for (const site of [...sitesWithImports([totals, ended])].sort()) {
+  const inTotals = sitesIn(totals);
+  for (const site of [...sitesWithImports([totals, ended])].filter((site) => inTotals.has(site)).sort()) {
     queries[`days.${site}`] = inSiteZone(site, { from: range.from, to: range.to });
     queries[`versus.${site}`] = inSiteZone(site, { ...comparedDays(range) });
   }
@@ -103,8 +108,14 @@ export function importsBySite(answers: Answers): Map<string, SiteImports> {
 }
 
 /** Returns the sites whose imported days the view leaves out. */
-export function probedSites(answers: Answers): Set<string> {
-  return sitesWithImports(PROBES.map((name) => answers[name]));
+export function uncomparedSites(answers: Answers): Set<string> {
+  const inTotals = sitesIn(answers["totals"]);
+  const withoutDays = [...sitesWithImports([answers["ended"]])].filter((site) => !inTotals.has(site));
+  return new Set([...sitesWithImports(PROBES.map((name) => answers[name])), ...withoutDays]);
+}
+
+function sitesIn(answer: Answer | undefined): Set<string> {
+  return new Set(entries(answer).map((row) => text(row, "site")));
 }
 
 function sitesWithImports(answers: (Answer | undefined)[]): Set<string> {

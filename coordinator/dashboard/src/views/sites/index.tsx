@@ -2,40 +2,38 @@
 
 import { useMemo } from "preact/hooks";
 import { ifComparable } from "../../answers/completeness";
-import type { Queries } from "../../live";
+import type { Queries, Query } from "../../live";
 import { useScreenWithImports } from "../../parts/imported";
 import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { seriesBy, sparkLabel } from "../traffic/url-table";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { AnswerFacts } from "../../parts/facts";
-import { NONE, exact, wordsAfter } from "../../text/format";
+import { NONE, counted, exact, wordsAfter } from "../../text/format";
 import { READING_NOW, measureTitle } from "../../text/measures";
 import { Problems, type ViewProps } from "../../parts/problems";
 import { atPace } from "../../answers/series";
 import { Sparkline } from "../../parts/charts/sparkline";
 import { Trend } from "../../parts/trend";
-import { Export } from "../../export/export";
+import { Export, moreRows } from "../../export/export";
 import { useArrowKeys } from "../../parts/lists/arrow-keys";
 import { useOrder } from "../../parts/lists/order";
 import { SortButton } from "../../parts/lists/sort";
 import { linkTo } from "../../parts/link";
 import { listedSites } from "../../state/sites";
 import { readerFilters } from "../../state/readers";
-import { IMPORTS_OF_SITES, addImportedTotals, importsBySite, probedSites, useOwnDays } from "./imported";
+import { IMPORTS_OF_SITES, addImportedTotals, importsBySite, uncomparedSites, useOwnDays } from "./imported";
+import { ALL_SITES, MAX_SITES, forSitesInTotals } from "./limits";
 
-/** Maximum number of sites. */
-const MAX_SITES = 200;
-
-function queriesOf(scope: Scope): Queries {
+function queriesOf(scope: Scope): Queries & { totals: Query } {
   const { range, where, audience, schema } = scope;
   const count = countOf(scope);
-  const all = { site: "*", filters: filtersOf(where, audience), groupBy: ["site"], limit: MAX_SITES };
+  const all = { site: "*", filters: filtersOf(where, audience), groupBy: ["site"], limit: ALL_SITES };
   const whole = { ...all, from: range.from, to: range.to };
   const visitors = audience === "people" && schema.measures.has("visitors") ? ["visitors"] : [];
-  const queries: Queries = {
-    totals: { ...whole, granularity: "all", measures: [count, ...visitors] },
-    steps: { ...whole, granularity: range.granularity, measures: [count] },
+  const queries: Queries & { totals: Query } = {
+    totals: { ...whole, granularity: "all", measures: [count, ...visitors], limit: MAX_SITES },
+    steps: forSitesInTotals({ ...whole, granularity: range.granularity, measures: [count] }),
   };
   if (hasActive(scope))
     queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: ["active"] };
@@ -61,12 +59,19 @@ export function SitesView(props: ViewProps) {
     return new Map([...seriesBy(["site"], steps, count, read.range), ...imported]);
   }, [steps, imports, read]);
   const rows = addImportedTotals(totals, imports);
-  const probed = probedSites(screen.answers);
-  const endedRows = entries(ifComparable(ended)).filter((row) => !probed.has(text(row, "site")));
+  const uncompared = uncomparedSites(screen.answers);
+  const endedRows = entries(ifComparable(ended)).filter((row) => !uncompared.has(text(row, "site")));
   const [activeOf, endedOf, totalOf] = [entries(active), endedRows, rows].map(bySite) as [Sites, Sites, Sites];
-  const names = [...new Set([...totalOf.keys(), ...(Object.keys(address.where).length === 0 ? sites : [])])];
+  const isCut = totals?.facts?.truncated;
+  const listsAll = isCut || Object.keys(address.where).length === 0;
+  const names = listedSites([...new Set([...totalOf.keys(), ...(listsAll ? sites : [])])]);
+  // A site without a row has no views only if the totals have all rows.
+  const shown = isCut ? names.filter((site) => totalOf.has(site)) : names;
+  const notice = [limitNotice(names.length - shown.length), screen.notice].filter(Boolean).join(" ") || undefined;
+  const measures = totals?.columns.filter((column) => read.schema.measures.has(column)) ?? [];
+  const allTotals = moreRows(totals, () => ({ ...queriesOf(read).totals, measures }));
   const { sorted, head } = useOrder(
-    listedSites(names),
+    shown,
     { name: (site) => site, size: (site) => number(totalOf.get(site)?.[count]) },
     "size",
   );
@@ -77,9 +82,9 @@ export function SitesView(props: ViewProps) {
         <span class="muted wide-only">{words}</span>
         <SortButton title="Name" {...head("name")} />
         <SortButton title={measureTitle(count)} {...head("size")} />
-        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} />
+        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} all={allTotals} />
       </div>
-      <Problems {...screen} reported={reported} />
+      <Problems {...screen} reported={reported} notice={notice} />
       <ul class="sites" {...useArrowKeys()}>
         {totals &&
           sorted.map((site) => {
@@ -141,6 +146,11 @@ export function SitesView(props: ViewProps) {
       <AnswerFacts facts={totals?.facts} answers={reported} />
     </div>
   );
+}
+
+function limitNotice(hiddenSites: number): string | undefined {
+  if (hiddenSites === 0) return undefined;
+  return `Only the ${MAX_SITES} largest sites have a card. To see ${counted(hiddenSites, "more sites")}, export all rows, or choose a site at the top and open Traffic.`;
 }
 
 type Sites = Map<string, Entry>;

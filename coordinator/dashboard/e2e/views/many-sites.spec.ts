@@ -1,0 +1,100 @@
+// With more sites than cards, Sites shows right numbers for the largest ones and says that there are more.
+
+import { readFileSync } from "node:fs";
+import { type Locator, type Page, expect, test } from "@playwright/test";
+import { type Event, TestCluster } from "../support/cluster";
+import { useAssets } from "../support/dashboard";
+import { AT_NOON, localDate } from "../support/noon";
+
+const DAY_MS = 86_400_000;
+const WEEK = `${localDate(7)}..${localDate(1)}`;
+/** Has the most views of the week, but the fewest yesterday and the fewest readers now. */
+const LARGE = "large.example";
+/** Has the same own views, and imported days before them. */
+const IMPORTED = "imported.example";
+/** Has no view since the week before. */
+const RESTED = "rested.example";
+/** Has only an imported day, in the week before. */
+const MOVED = "moved.example";
+/** Is large only by the views of today, which a trend leaves out. */
+const BUSY_TODAY = "busy.example";
+const OTHERS = Array.from({ length: 250 }, (_, n) => `other-${n}.example`);
+
+let cluster: TestCluster;
+
+function views(site: string, daysAgo: number, count: number, country = "DE"): Event[] {
+  const time = Date.now() - daysAgo * DAY_MS;
+  return Array.from({ length: count }, (_, n) => ({ site, url: "/", visitor: `v${n}`, time, dimensions: { country } }));
+}
+
+function importedDay(site: string, daysAgo: number, imported_views: number): Event {
+  return { site, url: "/", kind: "imported", time: Date.now() - daysAgo * DAY_MS, values: { imported_views } };
+}
+
+function card(page: Page, site: string): Locator {
+  return page.locator(`[data-site="${site}"]`);
+}
+
+test.beforeAll(async () => {
+  cluster = await TestCluster.single(...AT_NOON, "--accept-late", "30d");
+  await cluster.send([
+    ...OTHERS.flatMap((site) => [12, 8, 5, 1, 0].flatMap((daysAgo) => views(site, daysAgo, 2))),
+    ...[LARGE, IMPORTED].flatMap((site) => [...views(site, 3, 20), ...views(site, 1, 1), ...views(site, 0, 1)]),
+    ...views(LARGE, 13, 7),
+    ...views(BUSY_TODAY, 8, 2),
+    ...views(BUSY_TODAY, 1, 1),
+    ...views(BUSY_TODAY, 0, 9),
+    importedDay(IMPORTED, 5, 30),
+    importedDay(IMPORTED, 12, 10),
+    importedDay(IMPORTED, 11, 7),
+    ...views(RESTED, 10, 4),
+    importedDay(MOVED, 10, 9),
+  ]);
+});
+test.afterAll(() => cluster.end());
+test.beforeEach(({ page }) => useAssets(page));
+
+test("Sites has no card for a site beyond its limit, and tells how to reach that site", async ({ page }) => {
+  await page.goto(cluster.url(`/?view=sites&range=${WEEK}`));
+  await expect(card(page, LARGE)).toContainText("21 views");
+  await expect.soft(page.locator(".site-total").filter({ hasText: /^0 views/ })).toHaveCount(0);
+  await expect.soft(page.getByTestId("site-card")).toHaveCount(200);
+  await expect(page.getByTestId("untold")).toContainText("55 more sites");
+
+  const saving = page.waitForEvent("download");
+  await page.getByLabel("Export Sites", { exact: true }).click();
+  await page.getByRole("button", { name: "Save all rows as CSV" }).click();
+  const file = readFileSync(await (await saving).path(), "utf8");
+  expect(file.match(/other-\d+\.example,4,/g)).toHaveLength(OTHERS.length);
+  expect(file).toContain(`${IMPORTED},21,20,30`);
+
+  await page.goto(cluster.url(`/?view=sites&range=${WEEK}&where.country=DE`));
+  await expect(page.getByTestId("untold")).toContainText("55 more sites");
+  await expect(page.getByTestId("untold")).toContainText("Imported days are not included here.");
+});
+
+test("a site without views in the range keeps its card and trend if all totals are known", async ({ page }) => {
+  await page.goto(cluster.url(`/?view=sites&range=${localDate(3)}..${localDate(3)}`));
+  await expect(page.getByTestId("site-card")).toHaveCount(255);
+  await expect(card(page, RESTED).locator(".site-total")).toContainText("0 views");
+  await expect(card(page, RESTED).getByTitle("0, and 4 a week before")).toBeVisible();
+  await expect(page.getByTestId("untold")).toHaveCount(0);
+  await expect(card(page, MOVED).locator(".site-total")).toHaveText("0 views");
+});
+
+test("a card has its readers, curve, trend and imported days, even if 250 sites lead in these", async ({ page }) => {
+  await page.goto(cluster.url("/?view=sites&range=7d"));
+  await expect(card(page, LARGE).getByTitle("21, and 7 a week before")).toBeVisible();
+  await expect.soft(card(page, BUSY_TODAY).getByTitle("1, and 2 a week before")).toBeVisible();
+  await expect.soft(card(page, LARGE)).toContainText("1 reading now");
+  await expect.soft(card(page, IMPORTED)).toContainText("52 views, 30 imported");
+  await expect.soft(card(page, IMPORTED).getByTitle("51, and 17 a week before")).toBeVisible();
+  await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
+
+  await page.goto(cluster.url("/?view=sites&range=30d"));
+  await expect.soft(card(page, LARGE).getByRole("img")).toHaveAttribute("aria-label", "Highest 20, latest 1");
+
+  // A site that grows gets a card with its curve.
+  await cluster.send(views("late.example", 1, 40));
+  await expect(card(page, "late.example").getByRole("img")).toHaveAttribute("aria-label", "Highest 40, latest 40");
+});
