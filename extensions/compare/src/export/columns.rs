@@ -80,6 +80,8 @@ pub(super) struct Column {
     addresses: u32,
     days: u32,
     counts: u32,
+    /// Other values with a letter, unlike `5%` or `10:00`.
+    words: u32,
 }
 
 impl Column {
@@ -102,6 +104,7 @@ impl Column {
         } else if number::parse(value, b';').is_ok() {
             self.counts += 1;
         } else {
+            self.words += u32::from(value.contains(char::is_alphabetic));
             self.names_all_users |= names::is_all_users(value);
         }
     }
@@ -119,10 +122,13 @@ impl Column {
         self.has_role(Role::Segment) && !self.has_days() || self.names_all_users && !self.has_addresses()
     }
 
-    /// Reports if the column has words of which neither its name nor its values tell the meaning.
-    pub(super) fn has_unknown_words(&self) -> bool {
-        let words = self.values - self.addresses - self.days - self.counts;
-        self.is_mostly(words) && self.hint.is_none() && !names::has_part(&self.key, names::NOT_SEGMENTS)
+    pub(super) fn has_words_without_role(&self) -> bool {
+        self.is_mostly(self.words) && self.hint.is_none()
+    }
+
+    /// Reports if the name is that of a field in which each view has one value.
+    pub(super) fn divides_views(&self) -> bool {
+        names::has_part(&self.key, names::NOT_SEGMENTS)
     }
 
     /// Reports if the column tells the page or the day of a row.

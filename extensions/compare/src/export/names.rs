@@ -37,12 +37,13 @@ pub(super) const NOT_PAGES: &str =
 pub(super) const NOT_VIEWS: &str = "sess|sesi|sitzung|visit|besuch|user|uniq|entr|exit|bounce|click|klick|clic|impression|event|ereignis|\
     conver|download|type|duration|time|rate|nth|revenue|value|status|rank";
 /// Parts of the names of columns in which each view has one value, so that rows add up.
-pub(super) const NOT_SEGMENTS: &str = "titl|titel|titre|título|titolo|device|gerät|appareil|dispositivo|browser|system|country|land|pays|país|\
-    paese|region|city|language|sprache|source|quelle|medium|channel|campaign";
+pub(super) const NOT_SEGMENTS: &str = "title|titel|tytuł|titre|título|titolo|device|gerät|appareil|dispositivo|browser|system|country|land|pays|país|\
+    paese|region|city|language|sprache|source|quelle|medium|channel|campaign|author|eventname|contentgroup|established|query";
 
 const ALL_USERS: &str = "all users|all visits|all sessions|alle nutzer|alle besuche|tous les utilisateurs|todos los usuarios|tutti gli utenti|\
     todos os usuários|todos os utilizadores|alle gebruikers|wszyscy użytkownicy|všichni uživatelé|alla användare|alle brugere|alle brukere|\
     kaikki käyttäjät|tüm kullanıcılar|все пользователи|усі користувачі|すべてのユーザー|所有用户|所有使用者|모든 사용자";
+const ALL: &str = "all|alle|tous|todos|tutti|все";
 const SUMS: &str = "total|totals|grand total|subtotal|sum|gesamt|gesamtsumme|gesamtergebnis|summe|total général|totaux|total general|totales|\
     totale|totale complessivo|total geral|totaal|eindtotaal|suma|razem|итого|всего|合計|総計|总计|합계";
 const OTHERS: &str = "others|andere|sonstige|autres|otros|altri|altro|outros|overige|anderen|inne|pozostałe|другие|その他|其他";
@@ -109,6 +110,10 @@ pub(super) fn has_part(normal_name: &str, parts: &str) -> bool {
 
 pub(super) fn is_all_users(text: &str) -> bool {
     is_listed(text, ALL_USERS)
+}
+
+pub(super) fn is_all(text: &str) -> bool {
+    is_listed(text, ALL)
 }
 
 pub(super) fn is_sum(text: &str) -> bool {

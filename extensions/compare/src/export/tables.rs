@@ -8,7 +8,8 @@ use super::date::{self, DateOrder};
 use super::error::{list, shorten};
 use super::names::{self, Role};
 use super::records::{Position, Record, Records};
-use super::{Choice, Date, ExportError, Layout, files, segments};
+use super::segments::{self, FewWords};
+use super::{Choice, Date, ExportError, Layout, files};
 use csv::StringRecord;
 use std::collections::HashSet;
 
@@ -95,14 +96,67 @@ impl Table {
         }
         Ok(segments)
     }
+
+    fn line(&self) -> u64 {
+        self.start.lines_before + 1
+    }
+
+    /// Returns the ways to read the table: as a whole, or one segment.
+    fn candidates(&self, text: &str) -> Result<Vec<Candidate>, ExportError> {
+        let title = self.title.clone().unwrap_or_else(|| format!("table at line {}", self.line()));
+        let whole = Candidate {
+            is_for_all_users: names::is_all_users(&title),
+            name: title,
+            table: 0,
+            segment: None,
+            segment_columns: self.segment_columns.clone(),
+            fit: Fit::new(&self.columns),
+        };
+        let mut candidates = Vec::new();
+        for segment in self.segments(text)? {
+            let is_for_all_users = names::is_all_users(&segment);
+            candidates.push(Candidate {
+                name: shorten(&segment),
+                segment: Some(segment),
+                is_for_all_users,
+                ..whole.clone()
+            });
+        }
+        if !candidates.is_empty() {
+            return Ok(candidates);
+        }
+        let doubtful = segments::doubtful_columns(self, text);
+        if doubtful.is_empty() {
+            return Ok(vec![whole]);
+        }
+        let prefix = self.title.as_ref().map(|title| format!("{title}: ")).unwrap_or_default();
+        for few in &doubtful {
+            for word in few.words.iter().filter(|word| !word.is_empty()) {
+                let name = format!("{prefix}{}", shorten(word));
+                candidates.push(Candidate {
+                    name,
+                    segment: Some(word.clone()),
+                    segment_columns: vec![few.column],
+                    ..whole.clone()
+                });
+            }
+        }
+        if !doubtful.iter().any(FewWords::has_total) {
+            let columns = Vec::from_iter(doubtful.iter().map(|few| self.columns[few.column].name.clone()));
+            candidates.push(Candidate { name: format!("{prefix}sum over {}", list(&columns)), ..whole });
+        }
+        Ok(candidates)
+    }
 }
 
 /// Table or segment that the user may choose.
+#[derive(Clone)]
 struct Candidate {
     name: String,
     /// Index in [`Tables::tables`].
     table: usize,
     segment: Option<String>,
+    segment_columns: Vec<usize>,
     fit: Option<Fit>,
     is_for_all_users: bool,
 }
@@ -128,57 +182,34 @@ impl Tables {
             return Err(files::other_format(text).unwrap_or_else(|| no_table(text, &survey.first_columns)));
         }
         let is_alone = survey.tables.len() == 1;
-        for mut table in survey.tables {
-            let mut title = table.title.clone();
-            let is_doubtful = table.segment_columns.is_empty();
-            if is_doubtful {
-                table.segment_columns = segments::doubtful_columns(&table, text);
-            }
-            let segments = table.segments(text)?;
-            for segment in &segments {
-                self.add_candidate(&table, Some(shorten(segment)), Some(segment.clone()), file_name, false)?;
-            }
-            if is_doubtful && !segments.is_empty() {
-                let columns = table.segment_columns.iter().map(|&at| table.columns[at].name.clone());
-                title = Some(format!("sum over {}", list(&Vec::from_iter(columns))));
-            }
-            if is_doubtful || segments.is_empty() {
-                self.add_candidate(&table, title, None, file_name, is_alone && segments.is_empty())?;
+        for table in survey.tables {
+            let candidates = table.candidates(text)?;
+            let is_alone = is_alone && candidates.len() == 1 && candidates[0].segment.is_none();
+            for candidate in candidates {
+                let name = match file_name {
+                    "" => candidate.name,
+                    _ if is_alone => file_name.to_owned(),
+                    _ => format!("{file_name}: {}", candidate.name),
+                };
+                let name = self.unique_name(name, table.line());
+                if self.candidates.len() == MAX_TABLES {
+                    return Err(ExportError::TooManyTables);
+                }
+                self.candidates.push(Candidate { name, table: self.tables.len(), ..candidate });
             }
             self.tables.push(Table { file, ..table });
         }
         Ok(())
     }
 
-    /// Adds a candidate for the table that is pushed next.
-    fn add_candidate(
-        &mut self,
-        table: &Table,
-        title: Option<String>,
-        segment: Option<String>,
-        file_name: &str,
-        is_alone: bool,
-    ) -> Result<(), ExportError> {
-        if self.candidates.len() == MAX_TABLES {
-            return Err(ExportError::TooManyTables);
-        }
-        let line = table.start.lines_before + 1;
-        let title = title.unwrap_or_else(|| format!("table at line {line}"));
-        let is_for_all_users = names::is_all_users(&title);
-        let mut name = match file_name {
-            "" => title,
-            _ if is_alone => file_name.to_owned(),
-            _ => format!("{file_name}: {title}"),
-        };
+    fn unique_name(&self, mut name: String, line: u64) -> String {
         if self.has_name(&name) {
             name = format!("{name} (line {line})");
         }
         while self.has_name(&name) {
             name = format!("{name} ({})", self.candidates.len() + 1);
         }
-        let fit = Fit::new(&table.columns);
-        self.candidates.push(Candidate { name, table: self.tables.len(), segment, fit, is_for_all_users });
-        Ok(())
+        name
     }
 
     fn has_name(&self, name: &str) -> bool {
@@ -205,7 +236,8 @@ impl Tables {
             return Err(ExportError::question("table", None, &self.names(), layout));
         };
         layout.table.clone_from(&chosen.name);
-        Ok(Table { segment: chosen.segment.clone(), ..self.tables.swap_remove(chosen.table) })
+        let (segment, segment_columns) = (chosen.segment.clone(), chosen.segment_columns.clone());
+        Ok(Table { segment, segment_columns, ..self.tables.swap_remove(chosen.table) })
     }
 }
 

@@ -67,10 +67,32 @@ fn an_unknown_column_that_repeats_pages_may_have_segments_and_is_a_question() {
 }
 
 #[test]
+fn a_question_about_segments_offers_only_the_columns_that_divide_a_page() {
+    for (text, tables) in [
+        (
+            "page,Kör,Rovat,Arány,views\n/a,Minden,Sport,5%,3\n/a,Mobil,Sport,2%,1\n/b,Minden,Világ,9%,1\n",
+            "Minden, Mobil, sum over Kör",
+        ),
+        ("page,device,views\n/a,Total,5\n/a,mobile,2\n/a,desktop,3\n", "Total, mobile, desktop"),
+        ("page,Kör,views\n/a,,5\n/a,Mobil,2\n", "Mobil, sum over Kör"),
+        (
+            "# All Users\npage,Kör,views\n/a,x,1\n/a,y,2\n# Mobile\npage,Kör,views\n/a,x,1\n/a,y,1\n",
+            "All Users: x, All Users: y, All Users: sum over Kör",
+        ),
+    ] {
+        assert_eq!(refusal(text), format!("choose the table: {tables}"));
+    }
+    let choice = Choice { table: Some("Total".to_owned()), ..Choice::default() };
+    let export = Export::read(b"page,device,views\n/a,Total,5\n/a,mobile,2\n", &choice).unwrap();
+    assert_eq!(rows(&export), ["- /a 5 -"]);
+}
+
+#[test]
 fn columns_that_cannot_have_segments_are_added_up() {
     let countries: Vec<String> = ('a'..='k').map(|name| format!("/a,{name},1\n")).collect();
     for (text, views) in [
         ("page,Device category,views\n/a,desktop,1\n/a,mobile,2\n", 3),
+        ("page,Bounce rate,Avg. time,views\n/a,50%,00:00:10,1\n/a,0%,00:00:12,2\n", 3),
         ("page,Rovat,views\n/a,Sport,1\n/b,Világ,2\n", 3),
         (&format!("page,Ország,views\n{}", countries.concat()), 11),
     ] {
