@@ -55,6 +55,17 @@ async fn list(store: &Store, folder: &str) -> Result<Vec<(String, u64)>, StoreEr
     Ok(states)
 }
 
+/// Returns the latest state of a log.
+///
+/// # Errors
+/// See [`StoreError`].
+pub async fn read(store: &Store, site: &str, name: &str) -> Result<Option<v1::LogState>, StoreError> {
+    let folder = &site_path(FOLDER, site);
+    let latest = list(store, folder).await?.into_iter().rfind(|(stored, _)| stored == name);
+    let Some((name, progress)) = latest else { return Ok(None) };
+    Ok(Some(v1::LogState { state: store.get(&state_path(folder, &name, progress)).await?, name, progress }))
+}
+
 /// Stores a state, and deletes the earlier ones of its log. Returns the state of another importer that was first, or is further.
 ///
 /// # Errors

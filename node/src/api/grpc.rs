@@ -31,10 +31,11 @@ use crate::replication::peers::Peers;
 use crate::replication::router::Router;
 use crate::replication::routing::ShardRouting;
 use crate::shard::ShardResources;
-use crate::upkeep::{LogCopies, SettingsCache};
+use crate::upkeep::SettingsCache;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
+use tidemark_history::imported_logs::StateCopies;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::data::blocks::sharding::ShardId;
@@ -66,7 +67,7 @@ pub(crate) struct Inner {
     pub(crate) resources: Arc<ShardResources>,
     pub(crate) history: Arc<NodeHistory>,
     pub(crate) settings: Arc<SettingsCache>,
-    pub(crate) log_copies: Arc<LogCopies>,
+    pub(crate) log_copies: Arc<StateCopies>,
     pub(crate) replication: Replication,
     pub(crate) completeness: Arc<Completeness>,
     /// True once the shards have counted the journal.

@@ -25,7 +25,7 @@ use crate::shard::quarantine::Quarantine;
 use crate::shard::unreadable::UnreadableBlocks;
 use crate::shard::{ShardHandle, ShardResources, Supervisor};
 use crate::upkeep::SettingsCache;
-use crate::upkeep::{BackgroundTasks, JobContexts, LogCopies, TaskContext};
+use crate::upkeep::{BackgroundTasks, JobContexts, TaskContext};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -134,7 +134,7 @@ impl RunningParts {
             query_budgets: Arc::new(QueryBudgets::new(config.max_queries.get(), config.memory_budget_bytes)),
             job_contexts,
             settings,
-            log_copies: Arc::new(LogCopies::open(&config.data)?),
+            log_copies: Arc::clone(&storage.log_copies),
             regions: Arc::new(Exchange::new(exchange, &connect)),
             quotas: Arc::new(QuotaTracker::new(config.site_quotas.clone())),
             config,

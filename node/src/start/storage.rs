@@ -9,11 +9,12 @@ use crate::replication::completeness::Completeness;
 use crate::replication::peers::store_discovery::StoreDiscovery;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_history::imported_logs::StateCopies;
 use tidemark_history::reader::{Reader, ReaderConfig};
 use tidemark_history::rules::{StoreRules, kept_so_far};
-use tidemark_history::store::Store;
 use tidemark_history::store::known_store::KnownStoreFile;
 use tidemark_history::store::retry::{Backoff, RetryError, RetryPolicy, writer_seed};
+use tidemark_history::store::{Store, StoreLocation};
 use tidemark_journal::{Damage, Journal, JournalConfig, Recovered};
 use tidemark_model::cluster::member::NodeId;
 use tidemark_model::data::time::EventTime;
@@ -36,6 +37,7 @@ pub(super) struct Storage {
     pub(super) acceptance: Arc<Acceptance>,
     pub(super) completeness: Arc<Completeness>,
     pub(super) refused: Option<Arc<Keeper>>,
+    pub(super) log_copies: Arc<StateCopies>,
     pub(super) history: Arc<NodeHistory>,
     /// History outlives the services: closed buckets are flushed after the last stream has ended.
     pub(super) history_stop: CancellationToken,
@@ -77,7 +79,18 @@ impl Storage {
             &history_stop,
         );
         let history = Arc::new(history.await?);
-        Ok(Self { journal, acceptance, completeness, refused, history, history_stop, meter, is_new })
+        let log_copies = open_log_copies(config)?;
+        Ok(Self {
+            journal,
+            acceptance,
+            completeness,
+            refused,
+            log_copies,
+            history,
+            history_stop,
+            meter,
+            is_new,
+        })
     }
 
     /// Waits for the store, and joins the cluster.
@@ -132,6 +145,12 @@ impl Storage {
         config.old_events = old_events;
         config.retention = retention.into();
     }
+}
+
+fn open_log_copies(config: &NodeConfig) -> Result<Arc<StateCopies>, StartError> {
+    let folder = config.data.join("imported-logs");
+    let location = StoreLocation::Folder(folder.clone());
+    StateCopies::open(folder).map(Arc::new).map_err(|error| StartError::Store { location, error })
 }
 
 async fn open_acceptance(config: &NodeConfig, was_used: bool, now: EventTime) -> Arc<Acceptance> {

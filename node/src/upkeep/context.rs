@@ -14,6 +14,7 @@ use crate::replication::anti_entropy::AntiEntropy;
 use crate::replication::peers::Peers;
 use crate::shard::{ShardHandle, ShardResources};
 use std::sync::Arc;
+use tidemark_history::imported_logs::StateCopies;
 use tidemark_model::cluster::member::View;
 use tidemark_model::data::time::Clock;
 use tokio::sync::watch;
@@ -33,7 +34,7 @@ pub(crate) struct TaskContext {
     pub(crate) past_orders: Arc<PastOrders>,
     pub(crate) job_contexts: JobContexts,
     pub(crate) settings: Arc<super::SettingsCache>,
-    pub(crate) log_copies: Arc<super::LogCopies>,
+    pub(crate) log_copies: Arc<StateCopies>,
     pub(crate) regions: Arc<Exchange>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) query_budgets: Arc<QueryBudgets>,

@@ -25,7 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use context::TaskContext;
 pub(crate) use job_contexts::JobContexts;
-pub(crate) use log_copies::LogCopies;
 pub(crate) use settings::SettingsCache;
 
 /// Timeout for a shard to count the blocks of the journal.
@@ -83,7 +82,7 @@ impl BackgroundTasks {
         )));
         others.push(tokio::spawn(Arc::clone(&context.regions).run()));
         others.push(tokio::spawn(Arc::clone(&context.settings).follow()));
-        others.push(tokio::spawn(Arc::clone(&context.log_copies).run(Arc::clone(&context.settings))));
+        others.push(tokio::spawn(log_copies::delete_old(context.clone())));
         others.push(tokio::spawn(settings::erase_removed_sites(context.clone())));
         others.push(tokio::spawn(settings::forget_erased_sites(context.clone())));
         let tables = maintenance::PublisherTask::new(context);

@@ -200,6 +200,26 @@ async fn after_a_restore_another_machine_does_not_repeat_the_lines_that_a_journa
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_restore_a_machine_continues_the_chunks_that_another_one_has_sent_since() {
+    let setup = Setup::new();
+    let time = SystemClock.now().minus(DAY * 3 / 2);
+    let (node, http) = setup.start(&[]).await;
+    send(&http, 1, time).await;
+    setup.until_stored("data/history", 1).await;
+    setup.run("backup --config node.toml --to backups").await.unwrap();
+    setup.import(&node, "ann", &log_line(time).repeat(200)).await;
+    node.kill().await;
+
+    setup.run("restore --from backups --store restored").await.unwrap();
+    let (node, http) =
+        setup.start(&["--store", &setup.path("restored"), "--data", &setup.path("empty")]).await;
+    for (machine, lines) in [("job", 150), ("ann", 200)] {
+        setup.import(&node, machine, &log_line(time).repeat(lines)).await;
+        assert_eq!(views(&http).await, 1 + lines);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_moves_to_s3_under_a_running_node_and_status_shows_its_size() {
     let setup = Setup::new();
     let days_ago = |days| SystemClock.now().minus(days * DAY);

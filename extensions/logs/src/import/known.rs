@@ -188,17 +188,23 @@ impl KnownLog {
         (self.lines, self.pending, self.rewinds) = (lines, None, self.rewinds.saturating_add(1));
     }
 
-    /// Takes back the chunks that a restore may have lost. Nodes recognize those that the backup had. Returns true if there were some.
-    pub(super) fn rewind_to_lost(&mut self, restores: &[v1::Restore]) -> anyhow::Result<bool> {
+    /// Returns the first counted line that a restore may have lost.
+    pub(super) fn first_lost_line(&self, restores: &[v1::Restore]) -> Option<u64> {
         let is_lost = |chunk: &&SentChunk| {
             let mut periods =
                 restores.iter().map(|restore| restore.lost_since_ms - RESTORE_MARGIN_MS..restore.at_ms);
             periods.any(|period| period.contains(&chunk.sealed_at_ms))
         };
         let first_lost = self.chunks.iter().find(is_lost).map(|chunk| chunk.lines.start);
-        let Some(start) = first_lost.filter(|&start| start < self.lines) else { return Ok(false) };
-        self.rewind(start);
-        self.save().map(|()| true)
+        first_lost.filter(|&start| start < self.lines)
+    }
+
+    /// Returns true if another machine has sent lines since the last restore in other chunks than this state has.
+    pub(super) fn diverges_from(&self, stored: &v1::LogState, restores: &[v1::Restore]) -> bool {
+        let restored_ms = restores.iter().map(|restore| restore.at_ms).max().unwrap_or(i64::MAX);
+        let chunks = serde_json::from_slice::<Self>(&stored.state).map(|log| log.chunks).unwrap_or_default();
+        let mut later = chunks.iter().filter(|chunk| chunk.sealed_at_ms >= restored_ms);
+        later.any(|chunk| self.chunks.iter().all(|own| own.lines != chunk.lines))
     }
 
     pub(super) fn delete(&self) -> io::Result<()> {

@@ -55,7 +55,17 @@ pub async fn share_states(options: &mut ImportOptions, own_key: Option<&str>) ->
         }
         let mut is_rewound = false;
         for log in own.iter_mut().filter(|log| log.erased_ms == reply.erased_ms) {
-            is_rewound |= log.rewind_to_lost(&reply.restores)?;
+            let Some(line) = log.first_lost_line(&reply.restores) else { continue };
+            is_rewound = true;
+            match stored_state(options, log).await? {
+                // The restore has lost the chunks of this state, and their lines have other identities now.
+                Some(stored) if log.diverges_from(&stored, &reply.restores) => logs.adopt(&stored)?,
+                // Nodes recognize the chunks that the backup had.
+                _ => {
+                    log.rewind(line);
+                    log.save()?;
+                }
+            }
         }
         if is_rewound {
             continue;
@@ -71,6 +81,12 @@ pub async fn share_states(options: &mut ImportOptions, own_key: Option<&str>) ->
         return Ok(reply.visitor_key);
     }
     anyhow::bail!("the states of the site's logs keep changing: import again when other imports have ended")
+}
+
+/// Returns the state of a log that the store has, even if it is behind this one.
+async fn stored_state(options: &ImportOptions, log: &KnownLog) -> anyhow::Result<Option<v1::LogState>> {
+    let request = v1::LogsRequest { get: log.name(), ..Default::default() };
+    Ok(exchange(options, request).await.context("cannot learn which lines the cluster has")?.newer.pop())
 }
 
 /// Each sender of a site can read its key, so it must not tell those of other sites. A log without a title has used the machine's key itself, and

@@ -1,13 +1,13 @@
 //! Copies of the latest states in a node's data folder.
 //!
 //! A journal can outlive the store. It then has lines whose claims the backup lacks, and another machine would send them again under other
-//! identities. So each node keeps the claims beside its journal, and puts them back into a restored store.
+//! identities. So each node keeps the claims beside its journal, and puts them back before an import begins.
 
 use super::{FOLDER, erased_ms_in, parse_path, site_path, write_in};
-use crate::store::probe::{ClusterError, store_facts};
 use crate::store::{ObjectInfo, OpenError, Store, StoreError, StoreLocation};
 use std::path::PathBuf;
 use std::time::Duration;
+use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 
 /// Time after which the lines of a finished import have long left the journals.
@@ -28,8 +28,8 @@ impl StateCopies {
         Ok(Self { files: Store::attach(&StoreLocation::Folder(folder.clone()))?, folder })
     }
 
-    async fn list(&self) -> Result<Vec<ObjectInfo>, StoreError> {
-        if self.folder.exists() { self.files.list(FOLDER).await } else { Ok(Vec::new()) }
+    async fn list(&self, folder: &str) -> Result<Vec<ObjectInfo>, StoreError> {
+        if self.folder.exists() { self.files.list(folder).await } else { Ok(Vec::new()) }
     }
 
     /// Keeps a state that the store has accepted.
@@ -37,65 +37,87 @@ impl StateCopies {
     /// # Errors
     /// If the disk fails.
     pub async fn keep(&self, site: &str, log: v1::LogState) -> Result<(), StoreError> {
-        // If this fails, the write tells the reason.
+        // Without the folder, the write fails with the same cause.
         _ = self.files.create_folder();
         write_in(&self.files, &site_path(FOLDER, site), log).await.map(drop)
     }
 
-    /// Writes the states from before the last restore into the store, unless it has later ones.
+    /// Writes the states of a site into the store, unless it has the same or later ones.
     ///
     /// # Errors
     /// If the store or the disk fails. Retries are idempotent.
-    pub async fn put_back(&self, store: &Store) -> Result<(), ClusterError> {
-        let copies = self.list().await?;
-        if copies.is_empty() {
-            return Ok(());
-        }
-        let restored = store_facts(store).await?.lost.iter().map(|lost| lost.end).max();
-        for copy in copies.iter().filter(|copy| Some(copy.modified) < restored) {
-            let Some((folder, name, progress)) = parse_path(&copy.path) else { continue };
-            if erased_ms_in(store, folder).await? < copy.modified.as_unix_ms() {
-                let state = self.files.get(&copy.path).await?;
-                write_in(store, folder, v1::LogState { name: name.to_owned(), progress, state }).await?;
-            }
+    pub async fn put_back(&self, store: &Store, site: &str) -> Result<(), StoreError> {
+        for copy in self.list(&site_path(FOLDER, site)).await? {
+            self.put_back_or_erase(store, &copy).await?;
         }
         Ok(())
     }
 
-    /// Deletes old copies, except those of imports that are still sending: a followed log is claimed only once.
+    /// Leaves old states to the store. Those of imports that are still sending stay here too, because a followed log is claimed only once.
     ///
     /// # Errors
-    /// If the disk fails.
-    pub async fn delete_old(&self) -> Result<(), StoreError> {
-        let copies = self.list().await?;
-        let Some(newest) = copies.iter().map(|copy| copy.modified).max() else { return Ok(()) };
-        for copy in copies.iter().filter(|copy| copy.modified < newest.minus(KEPT_FOR)) {
-            if parse_path(&copy.path).is_none_or(|(_, _, progress)| progress.is_multiple_of(2)) {
+    /// If the store or the disk fails.
+    pub async fn delete_old(&self, store: &Store, now: EventTime) -> Result<(), StoreError> {
+        for copy in self.list(FOLDER).await?.iter().filter(|copy| copy.modified < now.minus(KEPT_FOR)) {
+            self.put_back_or_erase(store, copy).await?;
+            let is_sending = parse_path(&copy.path).is_some_and(|(_, _, progress)| progress % 2 == 1);
+            if !is_sending {
                 self.files.delete(&copy.path).await?;
             }
         }
         Ok(())
     }
+
+    async fn put_back_or_erase(&self, store: &Store, copy: &ObjectInfo) -> Result<(), StoreError> {
+        let Some((folder, name, progress)) = parse_path(&copy.path) else { return Ok(()) };
+        if !store.lacks(&copy.path).await {
+            return Ok(());
+        }
+        if copy.modified.as_unix_ms() <= erased_ms_in(store, folder).await? {
+            return self.files.delete(&copy.path).await;
+        }
+        match self.files.get(&copy.path).await {
+            // A running import has replaced the copy since it was listed.
+            Err(error) if error.is_not_found() => Ok(()),
+            state => {
+                let log = v1::LogState { name: name.to_owned(), progress, state: state? };
+                write_in(store, folder, log).await.map(drop)
+            }
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{erase, list};
     use super::*;
     use std::fs::File;
-    use std::time::SystemTime;
+    use std::time::UNIX_EPOCH;
+
+    const SITE: &str = "a.example";
+
+    async fn names(store: &Store) -> Vec<String> {
+        list(store, &site_path(FOLDER, SITE)).await.unwrap().into_iter().map(|(name, _)| name).collect()
+    }
 
     #[tokio::test]
-    async fn only_copies_of_finished_imports_are_deleted_after_a_day() {
-        let data = tempfile::tempdir().unwrap();
-        let copies = StateCopies::open(data.path().to_owned()).unwrap();
-        for (name, progress, hours) in [("a", 2, 25), ("b", 3, 25), ("c", 2, 23), ("d", 2, 0)] {
+    async fn old_copies_move_to_the_store_unless_their_import_is_sending_or_their_site_is_erased() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(&StoreLocation::Folder(folder.path().join("store"))).unwrap();
+        let copies = StateCopies::open(folder.path().join("copies")).unwrap();
+        let hour = |hours| EventTime::EPOCH.plus(Duration::from_hours(hours));
+        for (name, progress, hours) in [("a", 2, 1), ("b", 3, 1), ("c", 2, 3)] {
             let log = v1::LogState { name: name.to_owned(), progress, ..v1::LogState::default() };
-            copies.keep("a.example", log).await.unwrap();
-            let file = data.path().join(site_path(FOLDER, "a.example")).join(format!("{name}.{progress}"));
-            File::open(file).unwrap().set_modified(SystemTime::now() - Duration::from_hours(hours)).unwrap();
+            copies.keep(SITE, log).await.unwrap();
+            let file = copies.folder.join(site_path(FOLDER, SITE)).join(format!("{name}.{progress}"));
+            let modified = UNIX_EPOCH + Duration::from_hours(hours);
+            File::open(file).unwrap().set_modified(modified).unwrap();
         }
-        copies.delete_old().await.unwrap();
-        let kept = super::super::list(&copies.files, &site_path(FOLDER, "a.example")).await.unwrap();
-        assert_eq!(Vec::from_iter(kept.iter().map(|(name, _)| name)), ["b", "c", "d"]);
+        copies.delete_old(&store, hour(26)).await.unwrap();
+        assert_eq!([names(&copies.files).await, names(&store).await], [["b", "c"], ["a", "b"]]);
+
+        erase(&store, SITE, hour(27)).await.unwrap();
+        copies.delete_old(&store, hour(28)).await.unwrap();
+        assert!(names(&copies.files).await.is_empty() && names(&store).await.is_empty());
     }
 }
