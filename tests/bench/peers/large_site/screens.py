@@ -3,6 +3,7 @@
 import contextlib
 import json
 import pathlib
+import sys
 import tempfile
 import time
 import urllib.request
@@ -58,7 +59,12 @@ def ask(port: int, screen: str, story: str) -> None:
             raise RuntimeError(f"an answer of {screen} is not complete: {answer.get('facts', answer)}")
 
 
-def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int) -> dict[str, float]:
+def card_numbers(port: int, card: cards.Card) -> list[int]:
+    answers = post(port, "/v1/screen", {"queries": card.checks})["answers"]
+    return cards.comparable([row[-1] for answer in answers for row in answer["rows"]])
+
+
+def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int) -> dict[str, cards.Screen]:
     """Lets one process store the earlier weeks. The next one receives the last 25 hours, and then gets each screen once."""
     with contextlib.closing(NodeProcess(program, folder, ["--accept-late", "2years", "--settle", "1s", "--keep", "0s"])) as node:
         for start in newspaper.earlier_hours(now):
@@ -74,7 +80,25 @@ def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int)
             before = cpu_seconds(node.pid)
             ask(node.process.port, screen, story)
             seconds[screen] = cpu_seconds(node.pid) - before
-    return seconds
+        # The checks come last, because they fill caches.
+        return {
+            screen: cards.Screen(seconds[screen], [card_numbers(node.process.port, card) for card in its_cards if card.checks])
+            for screen, its_cards in cards.Cards(now, has_rollups=False).screens().items()
+        }
+
+
+def check_numbers(systems: dict[str, dict[str, cards.Screen]]) -> None:
+    ours = systems["Tidemark"]
+    differences = [
+        f"{screen}, checked card {at}: {system} has {len(numbers)} rows with {sum(numbers)}, Tidemark {len(expected)} with {sum(expected)}"
+        for system, screens in systems.items()
+        for screen in SCREENS
+        for at, (numbers, expected) in enumerate(zip(screens[screen].numbers, ours[screen].numbers, strict=True), 1)
+        if numbers != expected
+    ]
+    if differences:
+        sys.exit("\n".join(differences))
+    print(f"All systems have the same numbers in {sum(len(screen.numbers) for screen in ours.values())} cards.")
 
 
 def read_megabytes(programs: list[pathlib.Path], store: pathlib.Path, story: str) -> dict[str, float]:
@@ -103,14 +127,16 @@ def compare_clusters(program: pathlib.Path, folder: pathlib.Path, story: str) ->
 
 def compare(programs: dict[str, pathlib.Path], parent: pathlib.Path, per_day: int) -> None:
     now = int(time.time()) // HOUR * HOUR
-    seconds = {}
+    systems = {}
     for name, program in programs.items():
         report(f"{name}: storing four days of events")
         with tempfile.TemporaryDirectory(prefix="run-", dir=parent) as folder:
-            seconds[name] = measure(program, pathlib.Path(folder), now, per_day)
+            systems[name] = measure(program, pathlib.Path(folder), now, per_day)
             if name == "Tidemark":
                 compare_clusters(program, pathlib.Path(folder), newspaper.top_story(now))
     report("ClickHouse: storing the same hours")
     with tempfile.TemporaryDirectory(prefix="run-", dir=parent) as folder:
-        seconds |= cards.measure(pathlib.Path(folder), now, per_day)
+        systems |= cards.measure(pathlib.Path(folder), now, per_day)
+    seconds = {name: {screen: screens[screen].cpu_seconds for screen in SCREENS} for name, screens in systems.items()}
     print_screens(f"CPU-seconds at {per_day:,} events a day, on {machine()}", seconds)
+    check_numbers(systems)
