@@ -61,6 +61,7 @@ pub struct ScannedFile {
 /// The version of the file if it is unknown.
 pub fn read(bytes: &[u8], shards: ShardCount) -> Result<ScannedFile, u32> {
     let mut records = Vec::new();
+    let bytes = &Bytes::copy_from_slice(bytes);
     let scanned = scan(bytes, |offset, record| {
         let mut buckets = Vec::new();
         let Some(id) = record.id(shards).filter(|_| read_buckets(&record, &mut buckets)) else {
@@ -72,7 +73,7 @@ pub fn read(bytes: &[u8], shards: ShardCount) -> Result<ScannedFile, u32> {
             frame: FRAME_BYTES,
             id,
             buckets,
-            block: Bytes::copy_from_slice(record.block),
+            block: record.block(bytes).unwrap_or_default(),
         });
         true
     })?;

@@ -539,5 +539,5 @@ fn decode(bytes: Vec<u8>, id: &BlockId) -> Option<v1::Block> {
     if record.bytes != bytes.len() || !record.is_of(id) {
         return None;
     }
-    v1::Block::decode(bytes.slice_ref(record.block)).ok()
+    v1::Block::decode(record.block(&bytes)?).ok()
 }

@@ -4,13 +4,15 @@
 //! file    "TIDEMJNL" | version | number | shards | salt | 0 | CRC32C of all before           32 bytes
 //! record  marker | salt | CRC32C of the salt and all that follows | length of what follows | 16 bytes
 //!         version | number of buckets | shard | producer (16) | seq (8) | buckets           36 bytes and 4 per bucket
-//!         the block, encoded as on the wire
+//!         version 1: the block, encoded as on the wire
+//!         version 2: the size of the encoded block | the same in LZ4's block format
 //! ```
 //! Numbers are little-endian, and have 4 bytes unless stated otherwise.
 //!
 //! The salt is random for each file, and is part of each of its records. Without it, a producer could put the bytes of a record
 //! into a block. Damage to the surrounding record would then make the forged one valid.
 
+use bytes::Bytes;
 use prost::Message as _;
 use tidemark_model::data::blocks::block::{BlockId, ProducerId};
 use tidemark_model::data::blocks::sharding::ShardCount;
@@ -23,6 +25,13 @@ pub(crate) const MARKER: [u8; 4] = [0xF5, b'T', b'B', 0xC1];
 
 const FILE_MAGIC: [u8; 8] = *b"TIDEMJNL";
 const VERSION: u32 = 1;
+const COMPRESSED_VERSION: u32 = 2;
+/// Only blocks that are mostly texts are compressed: their URLs and headlines resemble each other, so LZ4 halves them.
+/// A block with fewer events has little to share. In one with fewer bytes for each, the events share their texts already.
+const MIN_COMPRESSED_EVENTS: u32 = 8;
+const MIN_COMPRESSED_EVENT_BYTES: usize = 100;
+/// Largest ratio that LZ4 can reach. A record that claims more is damaged.
+const MAX_COMPRESSION_RATIO: usize = 255;
 /// Size of the marker, salt, checksum and length.
 pub(crate) const FRAME_BYTES: usize = 16;
 /// Size of the fixed fields between the length and the buckets.
@@ -73,7 +82,7 @@ impl FileHeader {
     }
 }
 
-/// Returns the size of a block's record with this number of buckets.
+/// Returns the size of a block's record with this number of buckets, without compression. No record is larger.
 pub(crate) fn record_bytes(block: &v1::Block, buckets: usize) -> u64 {
     (FRAME_BYTES + FIXED_BYTES + 4 * buckets + block.encoded_len()) as u64
 }
@@ -81,12 +90,15 @@ pub(crate) fn record_bytes(block: &v1::Block, buckets: usize) -> u64 {
 /// Appends the record of a block to `out`. The record must be smaller than 4 GiB: see [`record_bytes`].
 pub(crate) fn encode(out: &mut Vec<u8>, salt: Salt, id: BlockId, buckets: &[BucketStart], block: &v1::Block) {
     let start = out.len();
-    let length = record_bytes(block, buckets.len()) as usize - FRAME_BYTES;
+    let compressed = compress(block);
+    let version = if compressed.is_some() { COMPRESSED_VERSION } else { VERSION };
+    let block_bytes = compressed.as_ref().map_or_else(|| block.encoded_len(), Vec::len);
+    let length = FIXED_BYTES + 4 * buckets.len() + block_bytes;
     out.reserve(FRAME_BYTES + length);
     out.extend_from_slice(&MARKER);
     out.extend_from_slice(&salt.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
-    for number in [length as u32, VERSION, buckets.len() as u32, id.shard.get()] {
+    for number in [length as u32, version, buckets.len() as u32, id.shard.get()] {
         out.extend_from_slice(&number.to_le_bytes());
     }
     out.extend_from_slice(&id.producer.as_u128().to_be_bytes());
@@ -94,11 +106,24 @@ pub(crate) fn encode(out: &mut Vec<u8>, salt: Salt, id: BlockId, buckets: &[Buck
     for bucket in buckets {
         out.extend_from_slice(&bucket.as_unix_seconds().to_le_bytes());
     }
-    // Encoding into a vector cannot fail, because the vector grows.
-    let _ = block.encode(out);
+    match compressed {
+        Some(compressed) => out.extend_from_slice(&compressed),
+        // Encoding into a vector cannot fail, because the vector grows.
+        None => _ = block.encode(out),
+    }
     debug_assert_eq!(out.len() - start, FRAME_BYTES + length, "a record is whole");
     let crc = checksum(salt, &out[start + 12..]);
     out[start + 8..start + 12].copy_from_slice(&crc.to_le_bytes());
+}
+
+/// Returns the size and the compressed bytes of a block; `None` if that is not worth it.
+fn compress(block: &v1::Block) -> Option<Vec<u8>> {
+    let events = block.event_count;
+    if events < MIN_COMPRESSED_EVENTS || block.columns.len() < events as usize * MIN_COMPRESSED_EVENT_BYTES {
+        return None;
+    }
+    let encoded = block.encode_to_vec();
+    lz4::block::compress(&encoded, None, true).ok().filter(|compressed| compressed.len() < encoded.len())
 }
 
 pub(crate) fn checksum(salt: Salt, covered: &[u8]) -> u32 {
@@ -115,8 +140,10 @@ pub(crate) struct Record<'a> {
     producer: ProducerId,
     seq: u64,
     buckets: &'a [u8],
-    /// Encoded block.
-    pub(crate) block: &'a [u8],
+    /// Encoded block, as it is stored.
+    stored: &'a [u8],
+    /// Size of the encoded block, if it is compressed.
+    inflated_bytes: Option<usize>,
 }
 
 impl<'a> Record<'a> {
@@ -134,6 +161,14 @@ impl<'a> Record<'a> {
         let body = bytes.get(FRAME_BYTES..end).ok_or(RecordError::Damaged)?;
         match u32_at(body, 0)? {
             VERSION => Self::parse_body(body, salt).ok_or(RecordError::Damaged),
+            COMPRESSED_VERSION => {
+                let record = Self::parse_body(body, salt).ok_or(RecordError::Damaged)?;
+                let size = u32_at(record.stored, 0)? as usize;
+                let is_possible = size <= record.stored.len() * MAX_COMPRESSION_RATIO;
+                is_possible
+                    .then_some(Self { inflated_bytes: Some(size), ..record })
+                    .ok_or(RecordError::Damaged)
+            }
             version => Err(RecordError::Version(version)),
         }
     }
@@ -148,8 +183,22 @@ impl<'a> Record<'a> {
             producer: ProducerId::from_wire(body.get(12..28)?)?,
             seq: u64::from_le_bytes(body.get(28..36)?.try_into().ok()?),
             buckets: body.get(FIXED_BYTES..block_at)?,
-            block: body.get(block_at..)?,
+            stored: body.get(block_at..)?,
+            inflated_bytes: None,
         })
+    }
+
+    /// Returns the size that the record would have without compression.
+    pub(crate) fn plain_bytes(&self) -> usize {
+        self.bytes - self.stored.len() + self.inflated_bytes.unwrap_or(self.stored.len())
+    }
+
+    /// Returns the encoded block. Unless it is compressed, it shares the memory of `source`, from which the record was parsed.
+    pub(crate) fn block(&self, source: &Bytes) -> Option<Bytes> {
+        match self.inflated_bytes {
+            None => Some(source.slice_ref(self.stored)),
+            Some(_) => lz4::block::decompress(self.stored, None).ok().map(Bytes::from),
+        }
     }
 
     /// Returns the identity of the block, or `None` if a cluster with this number of shards does not have its shard.
@@ -193,12 +242,27 @@ mod tests {
         encode(&mut bytes, 77, id, &buckets, &block);
         assert_eq!(bytes.len() as u64, 6 + record_bytes(&block, 2));
         bytes.extend_from_slice(b"after");
+        let bytes = Bytes::from(bytes);
         let record = Record::parse(&bytes[6..], Some(77)).unwrap();
         assert_eq!(record.id(ShardCount::DEFAULT), Some(id));
         assert!(record.is_of(&id));
         assert_eq!(record.buckets().collect::<Vec<_>>(), [Some(bucket(1)), Some(bucket(2))]);
-        assert_eq!(v1::Block::decode(record.block).unwrap(), block);
+        assert_eq!(v1::Block::decode(record.block(&bytes).unwrap()).unwrap(), block);
         assert_eq!(record.bytes, bytes.len() - 11);
+    }
+
+    #[test]
+    fn only_a_block_of_several_events_with_long_texts_is_compressed() {
+        for (event_count, is_compressed) in [(7, false), (8, true), (40, true), (41, false)] {
+            let block = v1::Block { event_count, ..block(3, 9, 1, 4_000) };
+            let mut bytes = Vec::new();
+            encode(&mut bytes, 77, id(3, 9, 1), &[bucket(1)], &block);
+            let bytes = Bytes::from(bytes);
+            let record = Record::parse(&bytes, Some(77)).unwrap();
+            assert_eq!(record.plain_bytes() as u64, record_bytes(&block, 1));
+            assert_eq!(record.bytes < record.plain_bytes(), is_compressed, "{event_count}");
+            assert_eq!(v1::Block::decode(record.block(&bytes).unwrap()).unwrap(), block);
+        }
     }
 
     #[test]

@@ -28,9 +28,9 @@ impl Entry {
         (self.at.file, self.at.offset)
     }
 
-    /// Returns the size of the record in bytes, which is a little more than the size of the block.
+    /// Returns the size of the record without compression, which is a little more than the size of the block.
     pub fn record_bytes(&self) -> u32 {
-        self.at.bytes
+        self.at.plain_bytes
     }
 }
 
@@ -38,6 +38,8 @@ impl Entry {
 pub(crate) struct RecordLocation {
     pub(crate) file: FileNumber,
     pub(crate) bytes: u32,
+    /// Size without compression.
+    pub(crate) plain_bytes: u32,
     pub(crate) offset: u64,
 }
 
@@ -291,7 +293,7 @@ mod tests {
     use crate::tests::{bucket, covering, id, shard};
 
     fn at(file: FileNumber, offset: u64) -> RecordLocation {
-        RecordLocation { file, bytes: 10, offset }
+        RecordLocation { file, bytes: 10, plain_bytes: 10, offset }
     }
 
     fn seqs(entries: &[Entry]) -> Vec<u64> {

@@ -1,4 +1,4 @@
-//! Identities and places of the live blocks, in 24 bytes each.
+//! Identities and places of the live blocks, in 28 bytes each.
 //!
 //! With many producers most blocks have a single event, so this is a large part of a node's memory.
 
@@ -18,17 +18,19 @@ struct Origin {
     offset_high: u32,
 }
 
+#[repr(Rust, packed(4))]
 struct LiveBlock {
     seq: u64,
     /// Key in `origins`.
     origin: u32,
     offset_low: u32,
     bytes: u32,
+    plain_bytes: u32,
     /// Number of buckets in which no commit covers it.
     uncovered: u32,
 }
 
-const _: () = assert!(size_of::<LiveBlock>() == 24);
+const _: () = assert!(size_of::<LiveBlock>() == 28);
 
 #[derive(Default)]
 pub(super) struct Slots {
@@ -51,6 +53,7 @@ impl Slots {
             origin,
             offset_low: at.offset as u32,
             bytes: at.bytes,
+            plain_bytes: at.plain_bytes,
             uncovered: buckets as u32,
         };
         if let Some(number) = self.unused.pop() {
@@ -62,10 +65,13 @@ impl Slots {
     }
 
     pub(super) fn entry(&self, shard: ShardId, number: u32) -> Entry {
-        let LiveBlock { seq, origin, offset_low, bytes, .. } = self.blocks[number as usize];
+        let LiveBlock { seq, origin, offset_low, bytes, plain_bytes, .. } = self.blocks[number as usize];
         let (Origin { producer, file, offset_high }, _) = self.origins[origin as usize];
         let offset = u64::from(offset_high) << 32 | u64::from(offset_low);
-        Entry { id: BlockId { producer, shard, seq }, at: RecordLocation { file, bytes, offset } }
+        Entry {
+            id: BlockId { producer, shard, seq },
+            at: RecordLocation { file, bytes, plain_bytes, offset },
+        }
     }
 
     /// Notes that a commit covers a block in one of its buckets. Returns true if that was the last one, which frees its number.
@@ -96,7 +102,7 @@ mod tests {
         let shard = ShardCount::DEFAULT.shard_of(0);
         let entries = [32, u64::from(u32::MAX), 1 << 32].map(|offset| Entry {
             id: BlockId { producer: ProducerId::from_u128(7), shard, seq: u64::MAX - offset },
-            at: RecordLocation { file: 3, bytes: 100, offset },
+            at: RecordLocation { file: 3, bytes: 100, plain_bytes: 200, offset },
         });
         let mut slots = Slots::default();
         let numbers = entries.map(|entry| slots.insert(entry, 2));

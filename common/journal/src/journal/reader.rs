@@ -95,7 +95,12 @@ mod tests {
     #[test]
     fn only_many_blocks_close_together_are_read_ahead() {
         let spans = |blocks: u64, bytes: u64| {
-            let at = |seq: u64| RecordLocation { file: 7, bytes: bytes as u32, offset: 32 + seq * bytes };
+            let at = |seq: u64| RecordLocation {
+                file: 7,
+                bytes: bytes as u32,
+                plain_bytes: 0,
+                offset: 32 + seq * bytes,
+            };
             let entries: Vec<Entry> =
                 (0..blocks).rev().map(|seq| Entry { id: id(1, 2, seq), at: at(seq) }).collect();
             dense_spans(entries.iter())

@@ -162,7 +162,8 @@ impl Recovery<'_> {
             let Some(id) = record.id(shards).filter(|_| read_buckets(&record, &mut buckets)) else {
                 return false;
             };
-            let at = RecordLocation { file, bytes: record.bytes as u32, offset: offset as u64 };
+            let plain_bytes = u32::try_from(record.plain_bytes()).unwrap_or(u32::MAX);
+            let at = RecordLocation { file, bytes: record.bytes as u32, plain_bytes, offset: offset as u64 };
             // If there are two copies, the first is used.
             index.insert(id, at, &buckets);
             true

@@ -328,3 +328,22 @@ fn plugged_blocks_are_written_when_the_plug_is_dropped_or_with_another_block() {
     third.recv_timeout(PATIENCE).unwrap().unwrap();
     assert_eq!(live(&journal), [1, 2, 3]);
 }
+
+#[test]
+fn a_compressed_block_takes_less_space_and_comes_back_whole_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let block = tidemark_proto::v1::Block { event_count: 10, ..block(1, 2, 1, 5_000) };
+    for _ in 0..2 {
+        let (journal, _) = open(config(dir.path(), 1 << 20));
+        let (callback, outcome) = done();
+        journal.append(id(1, 2, 1), vec![bucket(1)], block.clone(), callback);
+        outcome.recv_timeout(PATIENCE).unwrap().unwrap();
+        let [entry] = journal.blocks(shard(2))[..] else { panic!("one block") };
+        assert_eq!(journal.read(&entry).unwrap(), block);
+        let usage = journal.usage();
+        assert!(
+            entry.record_bytes() > 5_000 && usage.disk_bytes < 1_000 && usage.queued_bytes == 0,
+            "{usage:?}"
+        );
+    }
+}

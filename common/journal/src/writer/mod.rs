@@ -194,9 +194,14 @@ impl Writer {
     /// Encodes a record into the buffer.
     fn buffer_record(&mut self, job: AppendJob, salt: Salt) {
         let Some(active) = &self.active else { return };
-        let offset = active.written() + self.buffer.len() as u64;
+        let start = self.buffer.len();
         record::encode(&mut self.buffer, salt, job.id, &job.buckets, &job.block);
-        let at = RecordLocation { file: active.number, bytes: job.bytes as u32, offset };
+        let at = RecordLocation {
+            file: active.number,
+            bytes: (self.buffer.len() - start) as u32,
+            plain_bytes: job.bytes as u32,
+            offset: active.written() + start as u64,
+        };
         self.unreported.push(UnreportedRecord { id: job.id, buckets: job.buckets, at, done: job.done });
     }
 
@@ -243,7 +248,7 @@ impl Writer {
     fn report(&mut self, outcome: &Result<(), AppendError>) {
         let settled = self.unreported.drain(..);
         let blocks =
-            settled.map(|unreported| (unreported.id, u64::from(unreported.at.bytes), unreported.done));
+            settled.map(|unreported| (unreported.id, u64::from(unreported.at.plain_bytes), unreported.done));
         self.inner.queue.settle(blocks.collect(), outcome, self.inner.disk.now());
     }
 
