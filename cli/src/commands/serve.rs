@@ -34,6 +34,7 @@ use tidemark_server::net::link::{Connect, Credential, Dialer};
 use tidemark_server::net::open_files;
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
+use tidemark_server::routes::in_process::WithOwnMember;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_server::telemetry::otlp::{Otlp, OtlpConfig};
 use tidemark_signin::{SignIn, SignInConfig};
@@ -322,6 +323,9 @@ pub(crate) async fn run_node(
                 // An unspecified address keeps links to a dashboard out of messages.
                 Port::InMemory { address: ([0, 0, 0, 0], 0).into(), take: Box::new(drop) }
             };
+            let connect =
+                WithOwnMember { address: advertised.to_string(), link: node.link(), others: secured.connect };
+            let secured = SecurityContext { connect: Arc::new(connect), ..secured };
             let coordinator =
                 process.start_coordinator(config, sign_in, port, node.view(), &secured, &shutdown).await?;
             node.share_process(coordinator.reader_memory());

@@ -23,9 +23,10 @@ use tidemark_membership::Membership;
 use tidemark_model::cluster::member::{NodeId, View};
 use tidemark_model::data::time::Clock;
 use tidemark_server::access::Access;
-use tidemark_server::net::link::Connect;
+use tidemark_server::net::link::{Connect, Link};
 use tidemark_server::net::port::Port;
 use tidemark_server::net::tls::MemberTls;
+use tidemark_server::routes::in_process;
 use tidemark_server::telemetry::Telemetry;
 use tidemark_server::work::budget::Budget;
 use tokio::sync::watch;
@@ -103,6 +104,7 @@ pub struct Node {
     id: NodeId,
     address: SocketAddr,
     view: watch::Receiver<Arc<View>>,
+    link: Link,
     serving: JoinHandle<()>,
     drain: CancellationToken,
     journal: Journal,
@@ -153,7 +155,8 @@ impl Node {
         let id = config.id.clone();
         let journal = storage.journal.clone();
         let drain = shutdown.child_token();
-        let (running, services) = RunningParts::start(config, &parts, storage, stop, drain.clone()).await?;
+        let (running, services) =
+            RunningParts::start(config, &parts, storage, stop.clone(), drain.clone()).await?;
         let routes = running.routes(services, &parts)?;
         #[cfg(test)]
         let context = running.context.clone();
@@ -163,11 +166,13 @@ impl Node {
 
         let query_budgets = Arc::clone(&running.context.query_budgets);
         let view = parts.membership.view();
+        let link = in_process::link(routes.clone(), stop);
         let serving = tokio::spawn(running.serve(port, routes, parts.telemetry, parts.tls));
         Ok(Self {
             id,
             address,
             view,
+            link,
             serving,
             drain,
             journal,
@@ -180,6 +185,11 @@ impl Node {
     /// Makes the readers of a coordinator in the same process share its free memory with the queries of this node.
     pub fn share_process(&self, reader_memory: Budget) {
         self.query_budgets.add_coordinator(reader_memory);
+    }
+
+    /// Returns a link for a member in the same process.
+    pub fn link(&self) -> Link {
+        self.link.clone()
     }
 
     /// Returns the name of the node.

@@ -5,6 +5,7 @@
 
 mod call_limits;
 mod grpc;
+pub mod in_process;
 mod openapi;
 mod route;
 mod shape;
