@@ -28,7 +28,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use ticket::{DeliveryError, Ticket};
+use ticket::{BatchOutcome, DeliveryError, Ticket};
 use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::blocks::order::IdRule;
@@ -39,7 +39,6 @@ use tidemark_model::data::events::event_ref::EventRef;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
-use tidemark_proto::v1::Reason;
 use tidemark_server::net::link::LinkPool;
 use tidemark_server::work;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -211,7 +210,7 @@ impl Producer {
             return Err(self.full(events, Duration::ZERO));
         }
         let sealed = self.seal(events, sealed_at)?;
-        if self.has_room(load, sealed.blocks.len(), sealed.bytes) {
+        if self.has_room(load, sealed.blocks.len(), size_bytes(&sealed.blocks)) {
             note(&sealed.blocks);
             self.deliver(sealed)
         } else {
@@ -231,18 +230,44 @@ impl Producer {
     ) -> Result<Ticket, SendError> {
         self.update_totals();
         let sealed = self.seal(events, sealed_at)?;
-        let blocks = sealed.blocks.len();
-        let bytes = sealed.bytes;
-        let mut load = self.load.subscribe();
-        if !self.has_room(*load.borrow_and_update(), blocks, bytes) {
-            self.signals.room_wanted.notify_one();
-            let room = load.wait_for(|load| self.has_room(*load, blocks, bytes));
-            if tokio::time::timeout(within, room).await.is_err() {
-                return Err(self.full(sealed.events, within));
-            }
+        if !self.wait_for_room(&sealed.blocks, within).await {
+            return Err(self.full(sealed.events, within));
         }
-        self.update_totals();
         self.deliver(sealed)
+    }
+
+    /// Converts events into blocks, without sending them. A caller that stores the blocks first can repeat them after a crash.
+    /// Rejected events are in the totals at once, and the others after [`send_blocks`](Self::send_blocks).
+    ///
+    /// # Errors If the events cannot be converted into blocks.
+    pub fn make_blocks(
+        &mut self,
+        events: Vec<v1::Event>,
+        sealed_at: EventTime,
+    ) -> Result<Vec<v1::Block>, SendError> {
+        let sealed = self.seal(events, sealed_at)?;
+        self.account_for(&sealed);
+        Ok(sealed.blocks)
+    }
+
+    /// Sends blocks that [`make_blocks`](Self::make_blocks) has made, here or in an earlier producer with the same id.
+    ///
+    /// # Errors As [`send`](Self::send).
+    pub async fn send_blocks(&mut self, blocks: Vec<v1::Block>) -> Result<(), ClientError> {
+        self.settle_ready().await?;
+        let within = self.config.retry_for;
+        if !self.wait_for_room(&blocks, within).await {
+            self.settle_ready().await?;
+            return Err(self.full(Vec::new(), within).into());
+        }
+        if self.commands.is_closed() {
+            return Err(SendError::Ended { events: Vec::new() }.into());
+        }
+        let events = blocks.iter().map(|block| u64::from(block.event_count)).sum();
+        _ = self.hand_over(blocks, BatchOutcome { events, ..BatchOutcome::default() });
+        // Lets the delivery task run if the caller sends without a pause on a single-threaded runtime.
+        tokio::task::yield_now().await;
+        self.settle_ready().await
     }
 
     /// Sends events. Waits for room for up to [`retry_for`](ProducerConfig::retry_for).
@@ -381,6 +406,21 @@ impl Producer {
         self.update_totals();
     }
 
+    /// Returns false if there is no room for the blocks in time.
+    async fn wait_for_room(&mut self, blocks: &[v1::Block], within: Duration) -> bool {
+        let bytes = size_bytes(blocks);
+        let mut load = self.load.subscribe();
+        if !self.has_room(*load.borrow_and_update(), blocks.len(), bytes) {
+            self.signals.room_wanted.notify_one();
+            let room = load.wait_for(|load| self.has_room(*load, blocks.len(), bytes));
+            if tokio::time::timeout(within, room).await.is_err() {
+                return false;
+            }
+        }
+        self.update_totals();
+        true
+    }
+
     fn has_room(&self, load: ProducerLoad, blocks: usize, bytes: usize) -> bool {
         let has_room = load.blocks + blocks <= self.config.max_in_flight
             && load.bytes + bytes <= self.config.buffer_bytes;
@@ -418,28 +458,35 @@ impl Producer {
     }
 
     fn deliver(&mut self, sealed: SealedBatch) -> Result<Ticket, SendError> {
-        let SealedBatch { events, blocks, bytes, outcome } = sealed;
-        let batch = self.next_batch;
-        let count = blocks.len();
-        let rejected: Vec<(Reason, u64)> =
-            outcome.rejected.iter().map(|(&reason, &events)| (reason, events)).collect();
-        let (ticket_sender, ticket) = Ticket::new(&outcome);
         if self.commands.is_closed() {
-            return Err(SendError::Ended { events });
+            return Err(SendError::Ended { events: sealed.events });
         }
+        self.account_for(&sealed);
+        Ok(self.hand_over(sealed.blocks, sealed.outcome))
+    }
+
+    /// Uses up the sequence numbers of a batch, and adds its rejected events to the totals.
+    fn account_for(&mut self, sealed: &SealedBatch) {
+        self.numbers.mark_used(&sealed.blocks);
+        self.totals.events += sealed.outcome.rejected_events();
+        for (&reason, events) in &sealed.outcome.rejected {
+            *self.totals.rejected.entry(reason).or_default() += events;
+        }
+    }
+
+    /// Passes blocks to the delivery task.
+    fn hand_over(&mut self, blocks: Vec<v1::Block>, outcome: BatchOutcome) -> Ticket {
+        let (ticket_sender, ticket) = Ticket::new(&outcome);
         self.load.send_modify(|load| {
-            load.blocks += count;
-            load.bytes += bytes;
+            load.blocks += blocks.len();
+            load.bytes += size_bytes(&blocks);
         });
-        self.numbers.mark_used(&blocks);
+        self.totals.events += outcome.events - outcome.rejected_events();
+        let batch = self.next_batch;
         self.next_batch += 1;
         // This can only fail if the runtime ends at this moment. The ticket reports that.
         _ = self.commands.send(Command::Deliver { batch, blocks, outcome, ticket: ticket_sender });
-        self.totals.events += events.len() as u64;
-        for (reason, events) in rejected {
-            *self.totals.rejected.entry(reason).or_default() += events;
-        }
-        Ok(ticket)
+        ticket
     }
 
     /// Adds the outcomes that the delivery task has reported to the totals.
@@ -480,6 +527,10 @@ impl Producer {
             none => *none = Some(ClientError::of_block(error)),
         }
     }
+}
+
+fn size_bytes(blocks: &[v1::Block]) -> usize {
+    blocks.iter().map(|block| block.columns.len()).sum()
 }
 
 fn no_shards() -> ClientError {

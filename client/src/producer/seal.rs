@@ -22,7 +22,6 @@ pub(crate) const BLOCK_OVERHEAD_BYTES: usize = 64;
 pub(crate) struct SealedBatch {
     pub(crate) events: Vec<v1::Event>,
     pub(crate) blocks: Vec<v1::Block>,
-    pub(crate) bytes: usize,
     /// Outcome of the events that are rejected here.
     pub(crate) outcome: BatchOutcome,
 }
@@ -52,8 +51,7 @@ pub(crate) fn seal(
         divide_block(block, MAX_BATCH_BYTES - BLOCK_OVERHEAD_BYTES, rules.shards, &mut blocks);
     }
     blocks.sort_by_key(|block| block.shard);
-    let bytes = blocks.iter().map(|block| block.columns.len()).sum();
-    Ok(SealedBatch { events: batch.events, blocks, bytes, outcome })
+    Ok(SealedBatch { events: batch.events, blocks, outcome })
 }
 
 /// Splits a batch so that no block has sites that go to different regions, or of which nodes may refuse only some.

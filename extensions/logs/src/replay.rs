@@ -245,7 +245,8 @@ impl BatchSender {
     async fn flush(&mut self, clock: &dyn Clock) -> anyhow::Result<()> {
         self.last_flush = Instant::now();
         let batch = std::mem::take(&mut self.batch);
-        Ok(self.sender.send(batch, &mut self.visits, clock.now()).await?)
+        self.sender.add(batch, &mut self.visits, clock.now())?;
+        Ok(self.sender.send().await?)
     }
 }
 

@@ -166,7 +166,7 @@ impl KnownLog {
     /// Returns the state for other machines. It has only the extent of the pending lines.
     pub(super) fn to_shared(&self) -> v1::LogState {
         let is_followed = self.pending.as_ref().is_some_and(|pending| pending.is_followed);
-        let is_followed_elsewhere = self.is_followed_elsewhere || is_followed;
+        let is_followed_elsewhere = self.is_followed_elsewhere || is_followed || self.has_random_identity();
         let state = serde_json::to_vec(&Self { pending: None, is_followed_elsewhere, ..self.clone() });
         v1::LogState { name: self.name(), progress: self.progress(), state: state.unwrap_or_default().into() }
     }
@@ -213,7 +213,7 @@ impl KnownLog {
     }
 
     /// Returns the producer of the chunk that ends with these lines. Another machine that sends the same chunk gives its blocks the same identities.
-    fn producer(&self, lines: &Fingerprint) -> ProducerId {
+    pub(super) fn producer(&self, lines: &Fingerprint) -> ProducerId {
         ProducerId::from_u128(xxh3_128_with_seed(self.name().as_bytes(), lines.hash()))
     }
 
@@ -255,7 +255,12 @@ impl KnownLog {
 
     /// Returns true if the pending lines are new, so that another machine could send them under another identity.
     pub(super) fn needs_claim(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.end.is_none())
+        self.pending.as_ref().is_some_and(|pending| pending.end.is_none()) && !self.has_random_identity()
+    }
+
+    /// Returns true if the pending lines were sent before states had chunks. No other machine can repeat their identity.
+    fn has_random_identity(&self) -> bool {
+        self.pending.is_some() && self.chunks.is_empty() && self.rewinds == 0
     }
 
     /// Returns the events of the pending lines; `None` if no line is pending.

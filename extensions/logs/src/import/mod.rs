@@ -280,9 +280,15 @@ impl Import<'_> {
         let now = self.clock.now();
         let too_old = self.selector.report.too_old;
         let first_limit = self.log.first_limit(self.read.lines());
-        let batches = self.selector.select(chunk, self.read.lines(), source, now, first_limit);
+        let mut with_chunk = self.read.clone();
+        for line in chunk.lines() {
+            with_chunk.add(line.unwrap_or_default());
+        }
+        let mut sender = self.connect(self.log.producer(&with_chunk)).await?;
+        let selected = self.selector.select(chunk, self.read.lines(), source, now, first_limit, &mut sender);
         self.settle().await?;
-        let batches = batches?;
+        selected?;
+        let batches = sender.unsent();
         let was_sent = self.log.sent_end(self.read.lines()).is_some();
         for line in chunk.lines() {
             self.read.add(line.unwrap_or_default());
@@ -296,7 +302,7 @@ impl Import<'_> {
             &self.read,
             now.as_unix_ms(),
             self.options.accepted_since,
-            &batches,
+            batches,
             is_live || self.is_following,
         )?;
         self.claim().await?;
@@ -304,7 +310,7 @@ impl Import<'_> {
         if batches.events.is_empty() {
             return self.log.settle();
         }
-        self.start(batches).await?;
+        self.start(sender, now).await?;
         // The next lines of a pipe may take long.
         if source.is_pipe() { self.settle().await } else { Ok(()) }
     }
@@ -329,7 +335,7 @@ impl Import<'_> {
 
     /// Sends pending events that nodes may have counted, and settles them.
     async fn send_again(&mut self, batches: ChunkBatches) -> anyhow::Result<()> {
-        let sent = async { self.start(batches.clone()).await.and(self.settle().await) }.await;
+        let sent = async { self.start_again(batches.clone()).await.and(self.settle().await) }.await;
         let Err(error) = sent else { return Ok(()) };
         let is_late = matches!(
             error.downcast_ref(),
@@ -339,20 +345,28 @@ impl Import<'_> {
         // The identities stay, and the buckets of the events know them however old they are.
         pending.sealed_at_ms = self.clock.now().as_unix_ms();
         self.log.save()?;
-        self.start(batches).await?;
+        self.start_again(batches).await?;
         self.settle().await
     }
 
-    /// Hands the pending events to a sender.
-    async fn start(&mut self, batches: ChunkBatches) -> anyhow::Result<()> {
+    async fn connect(&self, producer: ProducerId) -> Result<LogSender, ClientError> {
+        LogSender::connect(ProducerConfig::new(self.options.to.clone()), &self.options.dial, producer).await
+    }
+
+    /// Hands the stored events of the pending lines to a new sender.
+    async fn start_again(&mut self, batches: ChunkBatches) -> anyhow::Result<()> {
         let damaged = "the state of an interrupted import is damaged";
         let pending = self.log.pending.as_ref().context(damaged)?;
         let producer =
             u128::from_str_radix(&pending.producer, 16).map(ProducerId::from_u128).context(damaged)?;
         let sealed_at = EventTime::from_unix_ms(pending.sealed_at_ms);
-        let config = ProducerConfig::new(self.options.to.clone());
-        let mut sender = LogSender::connect(config, &self.options.dial, producer).await?;
-        sender.send_batches(batches, sealed_at).await?;
+        let mut sender = self.connect(producer).await?;
+        sender.resume(batches, sealed_at)?;
+        self.start(sender, sealed_at).await
+    }
+
+    async fn start(&mut self, mut sender: LogSender, sealed_at: EventTime) -> anyhow::Result<()> {
+        sender.send().await?;
         self.in_flight = Some((sender, sealed_at));
         Ok(())
     }

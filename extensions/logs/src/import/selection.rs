@@ -1,11 +1,10 @@
 //! Decides which lines of a log count, and as which events.
 
-use super::batches::ChunkBatches;
 use super::chunk::LogChunk;
 use super::source::LogSource;
 use super::{ImportOptions, ImportReport};
 use crate::log::{LineParser, LogEvent, LogHosts};
-use crate::log_sender::BATCH_EVENTS;
+use crate::log_sender::{BATCH_EVENTS, LogSender};
 use crate::reader::LogReader;
 use crate::visits::LogVisits;
 use bytes::Bytes;
@@ -121,7 +120,7 @@ impl<'a> LineSelector<'a> {
         Ok(())
     }
 
-    /// Returns the events of new lines. The log has `earlier` lines before them, and `source` has the later ones.
+    /// Adds the events of new lines to a sender. The log has `earlier` lines before them, and `source` has the later ones.
     /// `first_limit` is the oldest time that an earlier attempt has accepted in these lines.
     pub(super) fn select(
         &mut self,
@@ -130,9 +129,10 @@ impl<'a> LineSelector<'a> {
         source: &mut LogSource,
         now: EventTime,
         first_limit: Option<EventTime>,
-    ) -> anyhow::Result<ChunkBatches> {
+        sender: &mut LogSender,
+    ) -> anyhow::Result<()> {
         self.report.hosts.look_ahead_again();
-        let mut events = Vec::with_capacity(chunk.len());
+        let mut events = Vec::with_capacity(chunk.len().min(BATCH_EVENTS));
         let mut has_checked_zone = self.options.lines.timezone.is_some();
         let mut has_checked_age = self.options.skip_older || first_limit.is_some();
         let accepted_since = first_limit.or(self.options.accepted_since);
@@ -152,6 +152,10 @@ impl<'a> LineSelector<'a> {
             }
             let Some(since) = accepted_since.filter(|since| event.time_ms < since.as_unix_ms()) else {
                 events.push(self.to_event(&event));
+                if events.len() == BATCH_EVENTS {
+                    let batch = std::mem::replace(&mut events, Vec::with_capacity(BATCH_EVENTS));
+                    sender.add(batch, &mut self.visits, now)?;
+                }
                 continue;
             };
             if !std::mem::replace(&mut has_checked_age, true) {
@@ -162,7 +166,8 @@ impl<'a> LineSelector<'a> {
             let time = EventTime::from_unix_ms(event.time_ms);
             self.report.oldest = Some(self.report.oldest.map_or(time, |oldest| oldest.min(time)));
         }
-        Ok(ChunkBatches::new(events, &mut self.visits))
+        sender.add(events, &mut self.visits, now)?;
+        Ok(sender.add_waiting_marks(now)?)
     }
 
     /// Returns true if the host of a line counts for the site. That depends on whether any line of the log has the site's own host.

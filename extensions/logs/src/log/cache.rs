@@ -18,8 +18,15 @@ const MAX_VALUES: usize = 20_000;
 pub(super) struct LineCache {
     agents: AgentCache,
     /// Visitors by a hash of client and user agent.
-    visitors: HashMap<u128, u64>,
+    visitors: HashMap<u128, Visitor>,
     origins: HashMap<Vec<u8>, web::Origin>,
+}
+
+/// Facts that follow from a client and its user agent.
+#[derive(Clone, Debug)]
+pub(super) struct Visitor {
+    pub(super) hash: u64,
+    pub(super) country: Option<String>,
 }
 
 impl LineCache {
@@ -28,8 +35,12 @@ impl LineCache {
         self.agents.agent(user_agent)
     }
 
-    /// Returns the hash of a visitor.
-    pub(super) fn visitor(&mut self, client: Client<'_>, user_agent: &[u8], options: &ParseOptions) -> u64 {
+    pub(super) fn visitor(
+        &mut self,
+        client: Client<'_>,
+        user_agent: &[u8],
+        options: &ParseOptions,
+    ) -> Visitor {
         let mut key = Xxh3::new();
         match client {
             Client::Address(address) => key.update(&client_number(address).to_le_bytes()),
@@ -40,12 +51,11 @@ impl LineCache {
         }
         key.update(user_agent);
         let key = key.digest128();
-        if let Some(visitor) = self.visitors.get(&key) {
-            return *visitor;
-        }
-        let visitor = options.visitor(client, user_agent);
-        with_room(&mut self.visitors).insert(key, visitor);
-        visitor
+        let visitor = with_room(&mut self.visitors).entry(key).or_insert_with(|| Visitor {
+            hash: options.visitor(client, user_agent),
+            country: options.country(client),
+        });
+        visitor.clone()
     }
 
     /// Returns the origin of a request.

@@ -59,10 +59,19 @@ impl<'a> LogEvent<'a> {
 
     /// Returns the event as a protobuf message for `site`, with room for what its log and its visit add.
     pub fn to_event(&self, site: &Bytes) -> v1::Event {
+        // All texts share one allocation.
+        let mut texts = Vec::with_capacity(
+            self.url.len() + self.dimensions.iter().map(|(_, value)| value.len()).sum::<usize>(),
+        );
+        for (_, value) in &self.dimensions {
+            texts.extend_from_slice(value);
+        }
+        texts.extend_from_slice(&self.url);
+        let mut texts = Bytes::from(texts);
         let mut dimensions = Vec::with_capacity(self.dimensions.len() + 1 + visits::DIMENSIONS);
         dimensions.extend(self.dimensions.iter().map(|(name, value)| event::DimensionsEntry {
             key: Bytes::from_static(name.as_bytes()),
-            value: Bytes::copy_from_slice(value),
+            value: texts.split_to(value.len()),
         }));
         let mut values = Vec::with_capacity(self.values.len() + visits::VALUES);
         let entry = |&(name, value): &(&'static str, i64)| event::ValuesEntry {
@@ -72,7 +81,7 @@ impl<'a> LogEvent<'a> {
         values.extend(self.values.iter().map(entry));
         v1::Event {
             site: site.clone(),
-            url: Bytes::copy_from_slice(&self.url),
+            url: texts,
             time_ms: self.time_ms,
             kind: Bytes::from_static(self.kind.as_bytes()),
             visitor: Bytes::new(),

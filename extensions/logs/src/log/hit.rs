@@ -104,7 +104,7 @@ impl<'a> Hit<'a> {
                 Cow::Owned(target)
             }
         });
-        let mut event = LogEvent::new(self.time.unix_ms(options.timezone.as_ref()), url, visitor);
+        let mut event = LogEvent::new(self.time.unix_ms(options.timezone.as_ref()), url, visitor.hash);
         event.has_zone = self.time.has_zone;
         event.host = self.host;
         event.kind = enrich::kind_of(purpose);
@@ -113,7 +113,7 @@ impl<'a> Hit<'a> {
         if let Some(url) = previous_url.flatten() {
             event.set(PREVIOUS_URL, url.into_bytes());
         }
-        if let Some(country) = options.country(client) {
+        if let Some(country) = visitor.country {
             event.set("country", country.into_bytes());
         }
         web::set_agent(&mut event, &agent);

@@ -76,10 +76,8 @@ impl KnownLogs {
     /// Returns the state of a log that was never imported. Machines that know the same logs choose the same name.
     pub(in crate::import) fn new_log(&self, first_line: &[u8]) -> KnownLog {
         let erased_ms = self.erased_ms;
-        let beginning = name_of(first_line);
-        // The identities of blocks follow from the name, and several sites may import one log.
-        let site = self.folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        let mut number = xxh3_64_with_seed(site_name(&site).as_bytes(), erased_ms.cast_unsigned());
+        let beginning = first_line_hash(first_line);
+        let mut number = self.number_for_site(erased_ms.cast_unsigned());
         loop {
             number = xxh3_64_with_seed(beginning.as_bytes(), number);
             let name = format!("{beginning}-{number:016x}.json");
@@ -94,6 +92,12 @@ impl KnownLogs {
         }
     }
 
+    /// The identities of blocks follow from the name of a log, and several sites may import one log.
+    fn number_for_site(&self, seed: u64) -> u64 {
+        let site = self.folder.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        xxh3_64_with_seed(site_name(&site).as_bytes(), seed)
+    }
+
     fn find_file(&self, name: &str) -> Option<PathBuf> {
         self.folders.iter().map(|folder| folder.join(name)).find(|file| file.exists())
     }
@@ -106,7 +110,8 @@ impl KnownLogs {
             let Some((first_line, _)) = name.split_once('-').filter(|(_, number)| number.len() < 16) else {
                 continue;
             };
-            let file = log.file.with_file_name(format!("{first_line}-{:016x}.json", log.last));
+            let file =
+                log.file.with_file_name(format!("{first_line}-{:016x}.json", self.number_for_site(log.last)));
             if log.pending.is_some() {
                 fs::copy(log.events_file(), file.with_extension("events")).ok();
             }
@@ -175,7 +180,7 @@ impl KnownLogs {
     }
 
     fn beginning_with(&self, first_line: &[u8]) -> anyhow::Result<Vec<KnownLog>> {
-        let mut logs = self.named(&name_of(first_line))?;
+        let mut logs = self.named(&first_line_hash(first_line))?;
         logs.retain(|log| log.erased_ms == self.erased_ms);
         Ok(logs)
     }
@@ -220,7 +225,7 @@ pub fn folders_of_site(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(folders)
 }
 
-fn name_of(first_line: &[u8]) -> String {
+fn first_line_hash(first_line: &[u8]) -> String {
     let mut lines = Fingerprint::default();
     lines.add(first_line);
     format!("{:016x}", lines.hash())
@@ -354,7 +359,7 @@ mod tests {
             log.note(&fingerprint);
         }
         let batch = tidemark_proto::v1::EventBatch::default();
-        let batches = ChunkBatches { events: vec![batch], marks: Vec::new() };
+        let batches = ChunkBatches { event_rows: vec![batch], ..ChunkBatches::default() };
         log.begin(&fingerprint, 7, None, &batches, false).unwrap();
         let path = folder.path().join("grown.log");
         fs::write(&path, lines.join("\n")).unwrap();
@@ -380,5 +385,28 @@ mod tests {
         assert!(KnownLogs::open(folder.path(), 0).is_err());
         drop(first);
         assert!(KnownLogs::open(folder.path(), 0).is_ok());
+    }
+
+    /// Writes the state of an interrupted import with a serial number and without chunks.
+    fn interrupted_old_log(folder: &Path) -> KnownLog {
+        let logs = KnownLogs::open(folder, 0).unwrap();
+        let state = r#"{"format":1,"lines":0,"extent":1,"last":7,"hashes":[7],"pending":{"producer":"9","sealed_at_ms":5}}"#;
+        fs::write(folder.join("0000000000000007-1.json"), state).unwrap();
+        logs.all().unwrap().remove(0)
+    }
+
+    #[test]
+    fn old_states_of_one_log_get_another_name_for_each_site() {
+        let folder = tempfile::tempdir().unwrap();
+        let [a, b] = ["a.example", "b.example"].map(|site| interrupted_old_log(&folder.path().join(site)));
+        assert_ne!(a.name(), b.name());
+    }
+
+    #[test]
+    fn only_its_own_machine_resumes_an_import_whose_identity_is_random() {
+        let folder = tempfile::tempdir().unwrap();
+        let log = interrupted_old_log(&folder.path().join("a.example"));
+        assert!(!log.needs_claim());
+        assert!(serde_json::from_slice::<KnownLog>(&log.to_shared().state).unwrap().is_followed_elsewhere);
     }
 }

@@ -69,7 +69,7 @@ async fn update_copies(node: &Inner, site: &str, add: Option<v1::LogState>) -> R
     outcome.map_err(unavailable)
 }
 
-/// Does the same on each node that answers, because any journal may have some of the lines.
+/// Updates the copies of each node that answers, because any journal may have some of the lines.
 async fn update_copies_of_all_nodes(
     node: &Inner,
     site: &str,
