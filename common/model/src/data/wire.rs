@@ -106,11 +106,13 @@ fn encode<T: Copy + Into<u64>, const WIDTH: usize>(values: &[T]) -> Bytes {
     data.into()
 }
 
-/// Compares short texts without a call of `memcmp`, which would take longer than the comparison.
+/// Compares short texts without a call of `memcmp`, which would take longer than the comparison. With AVX-512, it takes longest for an empty
+/// text, whose pointer dangles.
 #[inline(always)]
 pub(crate) fn is_same_text(one: &[u8], other: &[u8]) -> bool {
     one.len() == other.len()
         && match one.len() {
+            0 => true,
             2..=3 => both_ends::<2>(one) == both_ends(other),
             4..=8 => both_ends::<4>(one) == both_ends(other),
             9..=16 => both_ends::<8>(one) == both_ends(other),

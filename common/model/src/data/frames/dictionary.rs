@@ -6,6 +6,7 @@ pub(crate) mod id_index;
 mod order;
 
 use crate::data::frames::measure::{extend, push_text};
+use crate::data::wire::is_same_text;
 use id_index::IdIndex;
 use std::hint::black_box;
 use std::ops::Range;
@@ -115,7 +116,7 @@ impl Dictionary {
     }
 
     fn find_bytes(&self, bytes: &[u8], hash: u64) -> Option<u32> {
-        self.index.find(hash, |id| &self.text.as_bytes()[self.position(id)] == bytes)
+        self.index.find(hash, |id| is_same_text(&self.text.as_bytes()[self.position(id)], bytes))
     }
 
     /// Returns the string with this id.
@@ -161,7 +162,7 @@ impl Dictionary {
     }
 
     /// Returns the strings in ascending order, and by id the position of each.
-    pub(crate) fn ranked(&self) -> (Vec<String>, Vec<u32>) {
+    pub fn ranked(&self) -> (Vec<String>, Vec<u32>) {
         let ids = self.sorted_ids();
         let mut ranks = vec![0; ids.len()];
         for (&id, position) in ids.iter().zip(0..) {

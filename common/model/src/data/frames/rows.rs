@@ -20,7 +20,7 @@ use crate::data::frames::frame::{Frame, SiteFacts};
 use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::Schema;
-use crate::data::time::BucketStart;
+use crate::data::time::{BUCKET_SECONDS, BucketStart};
 use builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl SegmentRows {
         self.site.is_empty() && self.facts.is_empty()
     }
 
-    /// Keeps only these rows, which ascend. All texts and facts stay.
+    /// Keeps only these rows, in this order. All texts and facts stay.
     pub(crate) fn select(&mut self, rows: &[u32]) {
         for column in [&mut self.site, &mut self.url].into_iter().chain(&mut self.dimensions) {
             *column = rows.iter().map(|&row| column[row as usize]).collect();
@@ -118,6 +118,26 @@ impl SegmentRows {
         for measure in &mut self.measures {
             measure.select(rows);
         }
+    }
+
+    /// Sorts the rows as a file has yielded them, and merges those with equal keys. Reads no text.
+    #[must_use]
+    pub fn merged(mut self) -> Self {
+        let first = self.bucket.iter().min().map_or(0, |start| start.as_unix_seconds());
+        let starts = Vec::from_iter(
+            self.bucket.iter().map(|start| (start.as_unix_seconds() - first) / BUCKET_SECONDS),
+        );
+        let keys = [&self.site, &self.url, &starts].into_iter().chain(&self.dimensions);
+        let (firsts, row_of_source) = distinct_keys(&Vec::from_iter(keys.map(Vec::as_slice)), self.len());
+        let sources = std::mem::take(&mut self.measures);
+        self.select(&firsts);
+        for (source, measure) in sources.into_iter().zip(self.schema.measures()) {
+            let mut column = MeasureColumn::new(&measure.aggregate);
+            column.resize(firsts.len());
+            column.merge_rows(&source, &row_of_source);
+            self.measures.push(column);
+        }
+        self
     }
 
     /// Converts frames to rows of `schema`.
@@ -279,24 +299,7 @@ impl<'a> RowConverter<'a> {
         }
         let mut columns: Vec<&[u32]> = vec![&keys.site, &keys.url, &keys.start];
         columns.extend(keys.dimensions.iter().map(Vec::as_slice));
-        let order = order_by(&columns, len);
-        let mut is_first = vec![false; len];
-        for is_first in is_first.iter_mut().take(1) {
-            *is_first = true;
-        }
-        for column in columns.iter().filter(|column| !column.is_empty()) {
-            for (is_first, pair) in is_first.iter_mut().skip(1).zip(order.windows(2)) {
-                *is_first |= column[pair[0] as usize] != column[pair[1] as usize];
-            }
-        }
-        let mut firsts = Vec::new();
-        let mut row_of_source = vec![NO_ROW; len];
-        for (&source, is_first) in order.iter().zip(is_first) {
-            if is_first {
-                firsts.push(source);
-            }
-            row_of_source[source as usize] = firsts.len() as u32 - 1;
-        }
+        let (firsts, row_of_source) = distinct_keys(&columns, len);
         let pick =
             |column: &[u32]| firsts.iter().map(|&source| column[source as usize]).collect::<Vec<u32>>();
         rows.site = pick(&keys.site);
@@ -309,6 +312,29 @@ impl<'a> RowConverter<'a> {
         rows.merge_facts(parts);
         rows
     }
+}
+
+/// Returns the first source row of each key, ascending by key, and for each source row the position of its key. An empty column has no values.
+fn distinct_keys(columns: &[&[u32]], len: usize) -> (Vec<u32>, Vec<u32>) {
+    let order = order_by(columns, len);
+    let mut is_first = vec![false; len];
+    for is_first in is_first.iter_mut().take(1) {
+        *is_first = true;
+    }
+    for column in columns.iter().filter(|column| !column.is_empty()) {
+        for (is_first, pair) in is_first.iter_mut().skip(1).zip(order.windows(2)) {
+            *is_first |= column[pair[0] as usize] != column[pair[1] as usize];
+        }
+    }
+    let mut firsts = Vec::new();
+    let mut row_of_source = vec![NO_ROW; len];
+    for (&source, is_first) in order.iter().zip(is_first) {
+        if is_first {
+            firsts.push(source);
+        }
+        row_of_source[source as usize] = firsts.len() as u32 - 1;
+    }
+    (firsts, row_of_source)
 }
 
 impl SegmentRows {

@@ -342,8 +342,8 @@ impl<'a> RowCollector<'a> {
     /// Sorts texts and facts, and replaces the ids of texts by their positions.
     fn finish(self) -> SegmentRows {
         let mut rows = self.rows;
-        let (sites, site_rank) = ranked(&self.sites);
-        let (urls, url_rank) = ranked(&self.urls);
+        let (sites, site_rank) = self.sites.ranked();
+        let (urls, url_rank) = self.urls.ranked();
         (rows.sites, rows.urls) = (sites, urls);
         for id in &mut rows.site {
             *id = site_rank[*id as usize];
@@ -354,7 +354,7 @@ impl<'a> RowCollector<'a> {
         for ((column, dictionary), values) in
             rows.dimensions.iter_mut().zip(&self.values).zip(&mut rows.values)
         {
-            let (texts, rank) = ranked(dictionary);
+            let (texts, rank) = dictionary.ranked();
             *values = texts;
             for id in column.iter_mut() {
                 *id = rank[*id as usize];
@@ -366,17 +366,6 @@ impl<'a> RowCollector<'a> {
         rows.facts.sort_by_key(|facts| (facts.site, facts.bucket, facts.shard));
         rows
     }
-}
-
-/// Returns all texts, ascending, and the position of each id among them.
-fn ranked(texts: &Dictionary) -> (Vec<String>, Vec<u32>) {
-    let mut ids: Vec<u32> = (0..texts.len() as u32).collect();
-    ids.sort_unstable_by_key(|&id| texts.get(id));
-    let mut rank = vec![0; ids.len()];
-    for (&id, position) in ids.iter().zip(0..) {
-        rank[id as usize] = position;
-    }
-    (ids.iter().map(|&id| texts.get(id).to_owned()).collect(), rank)
 }
 
 fn append_measure(all: &mut MeasureColumn, more: MeasureColumn) {

@@ -1,6 +1,6 @@
 //! Loads the acknowledged blocks of a day beside what queries read of them, in pieces that fit into memory. `bucket` compares the two.
 
-use super::bucket::{BucketCheck, StoredRows};
+use super::bucket::{BucketCheck, StoredRows, lay_out};
 use super::compare::FactsBySite;
 use super::{ComparedPart, Verifier, VerifyError, VerifyReport, damaged, damaged_read, report_damage};
 use crate::catalog::commit::CommitRecord;
@@ -71,12 +71,17 @@ impl Verifier {
         bucket: BucketStart,
         queried: Option<&v1::Segment>,
     ) -> Result<Vec<StoredRows>, JobError> {
-        let mut stored = Vec::new();
-        for group in by_schema(self.loader.open(queried.cloned().as_slice()).await?) {
-            let (frames, facts) = self.load_stored(&group).await?.remove(&bucket).unwrap_or_default();
-            stored.push(StoredRows { schema: group.schema, frames, facts });
+        let Some(segment) = queried else { return Ok(Vec::new()) };
+        let footer = self.loader.segment_store.footer(segment).await?;
+        let selection =
+            Selection { from: bucket, to: bucket.next(), ..Selection::everything(footer.schema()) };
+        let rows = self.loader.segment_store.rows(&footer, &selection).await?;
+        let rows = work::run_on_own_thread(move || rows.merged()).await;
+        let mut facts = FactsBySite::new();
+        for row in &rows.facts {
+            facts.entry(rows.sites[row.site as usize].clone()).or_default().merge(&row.facts);
         }
-        Ok(stored)
+        Ok(vec![StoredRows { rows, facts }])
     }
 
     /// Verifies a table that has only one of a bucket's flushes, and takes its blocks out of the bucket's coverage.
@@ -228,12 +233,20 @@ impl Verifier {
         }
         let archive = &ArchiveReader::default();
         let checks = stream::iter(buckets).map(|bucket| {
-            let parts = stored.iter().filter_map(|(schema, by_bucket)| {
-                let (frames, facts) = by_bucket.get(&bucket.bucket)?.clone();
-                Some(StoredRows { schema: Arc::clone(schema), frames, facts })
-            });
-            let parts = parts.collect();
-            async move { self.compare_bucket(archive, bucket, parts).await }
+            let start = bucket.bucket;
+            let parts = stored
+                .iter()
+                .filter_map(|(schema, by_bucket)| Some((Arc::clone(schema), by_bucket.get(&start)?.clone())));
+            let parts = Vec::from_iter(parts);
+            let shards = self.loader.segment_store.shards;
+            let to_rows = move |(schema, (frames, facts)): (Arc<Schema>, BucketFrames)| StoredRows {
+                rows: lay_out(&schema, frames.iter().map(Arc::as_ref), start, shards),
+                facts,
+            };
+            async move {
+                let parts = work::run_on_own_thread(move || parts.into_iter().map(to_rows).collect()).await;
+                self.compare_bucket(archive, bucket, parts).await
+            }
         });
         let mut checks = checks.buffer_unordered(PARALLEL);
         while let Some(bucket_report) = checks.try_next().await? {

@@ -8,6 +8,7 @@ use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
 use super::second_count::SecondCount;
 use crate::jobs::JobError;
 use crate::jobs::files::inputs::Recount;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::blocks::block::BlockId;
@@ -22,11 +23,21 @@ use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
 /// Stored rows of a bucket under one schema.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct StoredRows {
-    pub(super) schema: Arc<Schema>,
-    pub(super) frames: Vec<Arc<Frame>>,
+    pub(super) rows: SegmentRows,
     pub(super) facts: FactsBySite,
+}
+
+/// Converts frames of a bucket to rows of a schema.
+pub(super) fn lay_out<'a>(
+    schema: &Arc<Schema>,
+    frames: impl Iterator<Item = &'a Frame>,
+    start: BucketStart,
+    shards: ShardCount,
+) -> SegmentRows {
+    let parts = frames.map(|bucket| FramePart { shard: shards.shard_of(0), bucket, start });
+    SegmentRows::of(schema, &Vec::from_iter(parts))
 }
 
 /// Data of a bucket, or of one commit of it.
@@ -95,12 +106,12 @@ impl BucketCheck {
     /// Returns the schemas to compare under, each with its sites. A single schema applies to all sites.
     fn classes(&self) -> Vec<(Arc<Schema>, Option<BTreeSet<String>>)> {
         if let [only] = self.stored.as_slice() {
-            return vec![(Arc::clone(&only.schema), None)];
+            return vec![(Arc::clone(&only.rows.schema), None)];
         }
         // Sites without stored rows belong to all schemas, so no other class contains them.
         let mut schemas_of: BTreeMap<&str, BTreeSet<usize>> = BTreeMap::new();
         for (at, stored) in self.stored.iter().enumerate() {
-            for site in stored.frames.iter().flat_map(|frame| frame.sites()) {
+            for site in &stored.rows.sites {
                 schemas_of.entry(site).or_default().insert(at);
             }
         }
@@ -113,7 +124,7 @@ impl BucketCheck {
             classes.entry(schemas).or_default().insert(site.to_owned());
         }
         let schema =
-            |positions: &BTreeSet<usize>| shared(positions.iter().map(|&at| &*self.stored[at].schema));
+            |positions: &BTreeSet<usize>| shared(positions.iter().map(|&at| &*self.stored[at].rows.schema));
         classes.retain(|_, sites| !sites.is_empty());
         classes.iter().map(|(positions, sites)| (Arc::new(schema(positions)), Some(sites.clone()))).collect()
     }
@@ -136,14 +147,15 @@ impl BucketCheck {
         let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
         let made = Recount::new(self.bucket, rules).add(&self.blocks)?.finish();
         let made: Vec<Arc<Frame>> = made.into_values().collect();
-        let Some(shard) = shards.shard(0) else { return Ok(FactsBySite::new()) };
-        let lay_out = |frames: &mut dyn Iterator<Item = &Arc<Frame>>| {
-            let parts: Vec<FramePart<'_>> =
-                frames.map(|bucket| FramePart { shard, bucket, start: self.bucket }).collect();
-            SegmentRows::of(schema, &parts)
+        let stored = match self.stored.as_slice() {
+            [only] => Cow::Borrowed(&only.rows),
+            all => {
+                let frames =
+                    Vec::from_iter(all.iter().flat_map(|stored| stored.rows.to_buckets(shards, None)));
+                Cow::Owned(lay_out(schema, frames.iter(), self.bucket, shards))
+            }
         };
-        let stored = lay_out(&mut self.stored.iter().flat_map(|stored| &stored.frames));
-        let recomputed = lay_out(&mut made.iter());
+        let recomputed = lay_out(schema, made.iter().map(Arc::as_ref), self.bucket, shards);
         RowComparison {
             at: ComparedPart::Bucket(self.bucket),
             stored: &stored,

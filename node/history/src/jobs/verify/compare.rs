@@ -22,6 +22,7 @@ pub(super) struct RowComparison<'a> {
 impl RowComparison<'_> {
     /// Compares every row and every value.
     pub(super) fn compare(&self, report: &mut VerifyReport) {
+        let keys = KeyOrder::new(self.stored, self.recomputed);
         let mut stored = 0;
         let mut recomputed = 0;
         loop {
@@ -29,7 +30,7 @@ impl RowComparison<'_> {
                 (false, false) => return,
                 (true, false) => Ordering::Less,
                 (false, true) => Ordering::Greater,
-                (true, true) => order(self.stored, stored, self.recomputed, recomputed),
+                (true, true) => keys.compare(stored, recomputed),
             };
             match order {
                 Ordering::Less => self.one_sided(self.stored, stored, ("a row", "none"), report),
@@ -66,11 +67,12 @@ impl RowComparison<'_> {
         let columns = self.stored.measures.iter().zip(&self.recomputed.measures);
         for ((mine, theirs), measure) in columns.zip(self.stored.schema.measures()) {
             report.cells += 1;
-            let mine = Cell::of(mine, stored);
-            let theirs = Cell::of(theirs, recomputed);
-            if mine.bytes != theirs.bytes {
+            let cells = [Cell::new(mine, stored), Cell::new(theirs, recomputed)];
+            // Equal sketches may have got their values in another order.
+            if cells[0] != cells[1] && cells[0].to_bytes() != cells[1].to_bytes() {
                 let differs = DifferenceKind::Measure(measure.name.clone());
-                report.add(self.difference(self.stored, stored, differs, mine.text, theirs.text));
+                let [mine, theirs] = cells.map(Cell::to_text);
+                report.add(self.difference(self.stored, stored, differs, mine, theirs));
             }
         }
     }
@@ -101,45 +103,104 @@ fn dimensions(rows: &SegmentRows, row: usize) -> impl Iterator<Item = &str> {
     rows.dimensions.iter().zip(&rows.values).map(move |(ids, values)| values[ids[row] as usize].as_str())
 }
 
-fn order(a: &SegmentRows, at: usize, b: &SegmentRows, bt: usize) -> Ordering {
-    let site = |rows: &SegmentRows, row: usize| rows.site[row] as usize;
-    let url = |rows: &SegmentRows, row: usize| rows.url[row] as usize;
-    a.sites[site(a, at)]
-        .cmp(&b.sites[site(b, bt)])
-        .then_with(|| a.urls[url(a, at)].cmp(&b.urls[url(b, bt)]))
-        .then_with(|| a.bucket[at].cmp(&b.bucket[bt]))
-        .then_with(|| dimensions(a, at).cmp(dimensions(b, bt)))
+/// Order of the rows of two sets. It compares each text once, and not once for each row.
+struct KeyOrder<'a> {
+    site: ColumnOrder<'a>,
+    url: ColumnOrder<'a>,
+    buckets: [&'a [BucketStart]; 2],
+    dimensions: Vec<ColumnOrder<'a>>,
 }
 
-/// Value as bytes, and as readable text.
-struct Cell {
-    bytes: Vec<u8>,
-    text: String,
+impl<'a> KeyOrder<'a> {
+    fn new(a: &'a SegmentRows, b: &'a SegmentRows) -> Self {
+        let dimensions = (0..a.dimensions.len()).map(|at| {
+            ColumnOrder::new([&a.dimensions[at], &b.dimensions[at]], [&a.values[at], &b.values[at]])
+        });
+        Self {
+            site: ColumnOrder::new([&a.site, &b.site], [&a.sites, &b.sites]),
+            url: ColumnOrder::new([&a.url, &b.url], [&a.urls, &b.urls]),
+            buckets: [&a.bucket, &b.bucket],
+            dimensions: dimensions.collect(),
+        }
+    }
+
+    fn compare(&self, a: usize, b: usize) -> Ordering {
+        let mut dimensions = self.dimensions.iter().map(|column| column.compare(a, b));
+        (self.site.compare(a, b))
+            .then_with(|| self.url.compare(a, b))
+            .then_with(|| self.buckets[0][a].cmp(&self.buckets[1][b]))
+            .then_with(|| dimensions.find(|order| order.is_ne()).unwrap_or(Ordering::Equal))
+    }
 }
 
-impl Cell {
-    fn of(column: &MeasureColumn, row: usize) -> Self {
-        let mut bytes = Vec::new();
-        let text = match column {
-            MeasureColumn::Integers(values) => {
-                let value = values.get(row).copied().unwrap_or_default();
-                bytes.extend(value.to_le_bytes());
-                value.to_string()
-            }
-            MeasureColumn::Uniques(values) => {
-                let value = values.get(row).unwrap_or(&Unique::Empty);
-                value.encode(&mut bytes);
-                format!("{} distinct (sketch {:016x})", value.count(), xxhash_rust::xxh3::xxh3_64(&bytes))
+/// One column of texts in two sets of rows.
+struct ColumnOrder<'a> {
+    ids: [&'a [u32]; 2],
+    /// By id: the position among the texts of both sets.
+    ranks: [Vec<u32>; 2],
+}
+
+impl<'a> ColumnOrder<'a> {
+    /// The texts of each set ascend.
+    fn new(ids: [&'a [u32]; 2], texts: [&[String]; 2]) -> Self {
+        let mut ranks = [Vec::new(), Vec::new()];
+        for rank in 0.. {
+            let order = match [0, 1].map(|set| texts[set].get(ranks[set].len())) {
+                [None, None] => break,
+                [Some(_), None] => Ordering::Less,
+                [None, Some(_)] => Ordering::Greater,
+                [Some(a), Some(b)] => a.cmp(b),
+            };
+            ranks[0].extend(order.is_le().then_some(rank));
+            ranks[1].extend(order.is_ge().then_some(rank));
+        }
+        Self { ids, ranks }
+    }
+
+    fn compare(&self, a: usize, b: usize) -> Ordering {
+        self.ranks[0][self.ids[0][a] as usize].cmp(&self.ranks[1][self.ids[1][b] as usize])
+    }
+}
+
+/// Value of a measure in a row.
+#[derive(Clone, Copy, PartialEq)]
+enum Cell<'a> {
+    Integer(u64),
+    Unique(&'a Unique),
+    Distribution(&'a Distribution),
+}
+
+impl<'a> Cell<'a> {
+    fn new(column: &'a MeasureColumn, row: usize) -> Self {
+        match column {
+            MeasureColumn::Integers(values) => Self::Integer(values.get(row).copied().unwrap_or_default()),
+            MeasureColumn::Uniques(values) => Self::Unique(values.get(row).unwrap_or(&Unique::Empty)),
+            MeasureColumn::Distributions(values) => {
+                Self::Distribution(values.get(row).unwrap_or(&Distribution::Empty))
             }
             MeasureColumn::Moments(..) => unreachable!("no file stores moments"),
-            MeasureColumn::Distributions(values) => {
-                let value = values.get(row).unwrap_or(&Distribution::Empty);
-                value.encode(&mut bytes);
-                let sketch = xxhash_rust::xxh3::xxh3_64(&bytes);
+        }
+    }
+
+    fn to_bytes(self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        match self {
+            Self::Integer(value) => bytes.extend(value.to_le_bytes()),
+            Self::Unique(value) => value.encode(&mut bytes),
+            Self::Distribution(value) => value.encode(&mut bytes),
+        }
+        bytes
+    }
+
+    fn to_text(self) -> String {
+        let sketch = xxhash_rust::xxh3::xxh3_64(&self.to_bytes());
+        match self {
+            Self::Integer(value) => value.to_string(),
+            Self::Unique(value) => format!("{} distinct (sketch {sketch:016x})", value.count()),
+            Self::Distribution(value) => {
                 format!("{} values, sum {} (sketch {sketch:016x})", value.count(), value.sum())
             }
-        };
-        Self { bytes, text }
+        }
     }
 }
 
@@ -192,4 +253,21 @@ fn text(facts: &SiteFacts) -> String {
         facts.rejected.iter().map(|(reason, events)| format!("{}={events}", reason.name())).collect();
     let rejected = if rejected.is_empty() { "none".to_owned() } else { rejected.join(",") };
     format!("counted {counted}, late {late}, newest {newest}, rejected {rejected}, repeated {duplicate}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn columns_with_other_texts_compare_like_their_texts() {
+        let texts = [["", "b", "c", "e"], ["", "a", "c", "d"]].map(|texts| texts.map(str::to_owned));
+        let ids = [3, 0, 2, 1];
+        let order = ColumnOrder::new([&ids, &ids], [&texts[0], &texts[1]]);
+        for (a, &a_id) in ids.iter().enumerate() {
+            for (b, &b_id) in ids.iter().enumerate() {
+                assert_eq!(order.compare(a, b), texts[0][a_id as usize].cmp(&texts[1][b_id as usize]));
+            }
+        }
+    }
 }

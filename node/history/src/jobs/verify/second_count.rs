@@ -3,18 +3,18 @@
 //! The count uses the crate `hyperloglogplus`, which shares no code with Tidemark's sketches.
 
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
-use bytes::Bytes;
 use hyperloglogplus::{HyperLogLog as _, HyperLogLogPlus};
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use tidemark_model::data::blocks::block::{BlockError, BlockId, DecodedBlock};
 use tidemark_model::data::blocks::coverage::Coverage;
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
+use tidemark_model::data::frames::dictionary::Dictionary;
 use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::measure::unique::Unique;
 use tidemark_model::data::frames::rows::SegmentRows;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
-use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 
 /// Precision with a standard error of 0.41 %, and almost none for small sets.
@@ -34,7 +34,9 @@ pub(super) struct SecondCount {
     bucket: BucketStart,
     shards: ShardCount,
     measures: Vec<Measure>,
-    sites: HashMap<Bytes, Vec<Hll>>,
+    sites: Dictionary,
+    /// By id in `sites`.
+    counts: Vec<Vec<Hll>>,
     decoded: DecodedBlock,
     seen: HashMap<ShardId, Coverage>,
 }
@@ -44,7 +46,15 @@ impl SecondCount {
         let uniques = schema.measures().iter().filter(|measure| measure.aggregate == Aggregate::Unique);
         let measures = uniques.cloned().collect();
         let decoded = DecodedBlock::default();
-        Self { bucket, shards, measures, sites: HashMap::new(), decoded, seen: HashMap::new() }
+        Self {
+            bucket,
+            shards,
+            measures,
+            sites: Dictionary::default(),
+            counts: Vec::new(),
+            decoded,
+            seen: HashMap::new(),
+        }
     }
 
     pub(super) fn add(&mut self, block: &v1::Block) -> Result<(), BlockError> {
@@ -54,20 +64,21 @@ impl SecondCount {
             return Ok(());
         }
         self.decoded.read(block, self.shards)?;
-        for event in self.decoded.to_events() {
-            let bucket = BucketStart::containing(EventTime::from_unix_ms(event.time_ms));
-            if event.visitor_hash == 0 || bucket != self.bucket {
-                continue;
-            }
-            let counts = self.sites.entry(event.site).or_insert_with(|| {
-                self.measures
+        let in_bucket = |&at: &usize| BucketStart::containing(self.decoded.time(at)) == self.bucket;
+        for (site, kind, visitor) in
+            (0..self.decoded.len()).filter(in_bucket).filter_map(|at| self.decoded.visitor(at))
+        {
+            let site = self.sites.intern(site) as usize;
+            if site == self.counts.len() {
+                let counts = self
+                    .measures
                     .iter()
-                    .filter_map(|_| Hll::new(PRECISION, BuildHasherDefault::default()).ok())
-                    .collect()
-            });
-            for (measure, count) in self.measures.iter().zip(counts) {
-                if measure.counts(&String::from_utf8_lossy(&event.kind)) {
-                    count.insert(&event.visitor_hash);
+                    .filter_map(|_| Hll::new(PRECISION, BuildHasherDefault::default()).ok());
+                self.counts.push(counts.collect());
+            }
+            for (measure, count) in self.measures.iter().zip(&mut self.counts[site]) {
+                if measure.counts(kind) {
+                    count.insert(&visitor);
                 }
             }
         }
@@ -86,7 +97,8 @@ impl SecondCount {
             if sites.is_some_and(|sites| !sites.contains(name)) {
                 continue;
             }
-            let mut counts = self.sites.remove(name.as_bytes()).unwrap_or_default();
+            let counts = self.sites.find(name).map(|id| std::mem::take(&mut self.counts[id as usize]));
+            let mut counts = counts.unwrap_or_default();
             for (at_measure, measure) in self.measures.iter().enumerate() {
                 let ours = visitors(stored, site as u32, measure);
                 let theirs = counts.get_mut(at_measure).map_or(0.0, |count| count.count());
