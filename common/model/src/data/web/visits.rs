@@ -40,6 +40,7 @@ use crate::cluster::quota::fair_tables::FairTable;
 use crate::data::calendar::Timezone;
 use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, visitor_hash};
 use crate::data::frames::dictionary::mix;
+use crate::data::wire::is_same_text;
 use bytes::Bytes;
 pub use carried::{CarriedVisit, LONGEST_STAY_MS, Session};
 pub use details::LinkDetails;
@@ -451,7 +452,7 @@ fn value(name: &'static str, value: i64) -> ValuesEntry {
 }
 
 fn dimension<'a>(event: &'a v1::Event, name: &str) -> Option<&'a Bytes> {
-    event.dimensions.iter().find(|entry| entry.key == name.as_bytes()).map(|entry| &entry.value)
+    event.dimensions.iter().find(|entry| is_same_text(&entry.key, name.as_bytes())).map(|entry| &entry.value)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use crate::data::blocks::block::{MAX_BLOCK_COLUMNS, MAX_NAME_BYTES};
 use crate::data::events::event_ref::as_text;
 use crate::data::frames::dictionary::Dictionary;
+use crate::data::wire::is_same_text;
 use tidemark_proto::v1::Reason;
 
 #[derive(Clone, Copy)]
@@ -47,7 +48,7 @@ impl<'a> ColumnNames<'a> {
         is_known: impl Fn(&str) -> bool,
     ) -> Result<ColumnName, Reason> {
         let (before, after) = self.seen.split_at(position.min(self.seen.len()));
-        if let Some((_, column)) = after.iter().chain(before).find(|(seen, _)| *seen == name) {
+        if let Some((_, column)) = after.iter().chain(before).find(|(seen, _)| is_same_text(seen, name)) {
             return Ok(*column);
         }
         let text = as_text(name)?;

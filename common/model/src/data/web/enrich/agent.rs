@@ -2,7 +2,7 @@
 
 use super::bots;
 use super::tables::{Names, Patterns};
-use std::collections::HashMap;
+use hashbrown::HashMap;
 use std::sync::LazyLock;
 use xxhash_rust::xxh3::xxh3_128;
 

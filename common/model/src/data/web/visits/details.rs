@@ -26,7 +26,7 @@ impl LinkDetails {
         // The reader has come back to an open page, or from a payment.
         let channel = if channel == "internal" && tags[0].is_empty() { DIRECT } else { channel };
         // Nearly every page after the first one has this link.
-        if channel == DIRECT && tags == [""; 3] {
+        if channel == DIRECT && tags.iter().all(|tag| tag.is_empty()) {
             return Self(Bytes::from_static(DIRECT.as_bytes()));
         }
         let mut lines = String::new();

@@ -2,7 +2,7 @@
 //!
 //! A repeated text takes one byte, because the first page, the last page and the story are often the same.
 
-use crate::data::wire::{put_varint, take_varint};
+use crate::data::wire::{is_same_text, put_varint, take_varint};
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::ops::Range;
@@ -62,7 +62,7 @@ impl Packer {
     }
 
     pub(super) fn text(&mut self, text: &[u8]) {
-        let earlier = self.texts.iter().position(|range| self.out[range.clone()] == *text);
+        let earlier = self.texts.iter().position(|range| is_same_text(&self.out[range.clone()], text));
         self.number(earlier.map_or(0, |at| at as u64 + 1));
         if earlier.is_none() {
             self.bytes(text);
