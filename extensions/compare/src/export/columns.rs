@@ -128,7 +128,7 @@ impl Column {
 
     /// Reports if the name is that of a field in which each view has one value.
     pub(super) fn divides_views(&self) -> bool {
-        names::has_part(&self.key, names::NOT_SEGMENTS)
+        names::NOT_SEGMENTS.split('|').any(|part| self.key.starts_with(part) || self.key.ends_with(part))
     }
 
     /// Reports if the column tells the page or the day of a row.

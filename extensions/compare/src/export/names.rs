@@ -36,8 +36,8 @@ pub(super) const NOT_PAGES: &str =
 /// Parts of the names of columns with whole numbers that are not views.
 pub(super) const NOT_VIEWS: &str = "sess|sesi|sitzung|visit|besuch|user|uniq|entr|exit|bounce|click|klick|clic|impression|event|ereignis|\
     conver|download|type|duration|time|rate|nth|revenue|value|status|rank";
-/// Parts of the names of columns in which each view has one value, so that rows add up.
-pub(super) const NOT_SEGMENTS: &str = "title|titel|tytuł|titre|título|titolo|device|gerät|appareil|dispositivo|browser|system|country|land|pays|país|\
+/// Beginnings and endings of the names of columns in which each view has one value, so that rows add up.
+pub(super) const NOT_SEGMENTS: &str = "title|pagetitle|titel|seitentitel|tytuł|titre|título|titolo|device|gerät|appareil|dispositivo|browser|system|country|land|pays|país|\
     paese|region|city|language|sprache|source|quelle|medium|channel|campaign|author|eventname|contentgroup|established|query";
 
 const ALL_USERS: &str = "all users|all visits|all sessions|alle nutzer|alle besuche|tous les utilisateurs|todos los usuarios|tutti gli utenti|\

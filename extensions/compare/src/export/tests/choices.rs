@@ -74,6 +74,7 @@ fn a_question_about_segments_offers_only_the_columns_that_divide_a_page() {
             "Minden, Mobil, sum over Kör",
         ),
         ("page,device,views\n/a,Total,5\n/a,mobile,2\n/a,desktop,3\n", "Total, mobile, desktop"),
+        ("page,Subtitle group,views\n/a,x,5\n/a,y,2\n", "x, y, sum over Subtitle group"),
         ("page,Kör,views\n/a,,5\n/a,Mobil,2\n", "Mobil, sum over Kör"),
         (
             "# All Users\npage,Kör,views\n/a,x,1\n/a,y,2\n# Mobile\npage,Kör,views\n/a,x,1\n/a,y,1\n",
