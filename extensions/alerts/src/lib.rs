@@ -6,7 +6,7 @@
 //!                      '-----> summary --------------'
 //! ```
 //!
-//! Of the nodes and coordinators with an alert, one sends its messages. The store has which summaries were sent.
+//! Of the nodes and coordinators with an alert, one sends its messages. The store has what was sent.
 #![forbid(unsafe_code)]
 
 mod config;
@@ -66,7 +66,7 @@ impl Extension for Alerts {
         let mut tasks = Vec::new();
         for alert in &self.configs {
             let deliveries = Delivery::for_alert(alert, &Connections::default(), &metrics)?;
-            tasks.push(AlertTask::new(alert, api.clone(), deliveries, shutdown));
+            tasks.push(AlertTask::new(alert, api.clone(), deliveries));
         }
         if let Some(server) = self.mail_server.clone() {
             server.check()?;

@@ -1,8 +1,8 @@
 //! Background task of one alert.
 
 use crate::config::AlertConfig;
-use crate::delivery::message::{self, AlertMessage};
-use crate::delivery::{Delivery, DeliveryQueue};
+use crate::delivery::incidents::IncidentSender;
+use crate::delivery::{Delivery, message};
 use crate::detection::detector::Detector;
 use crate::detection::outbox::Outbox;
 use crate::reading::views::{ReadError, ViewsReader};
@@ -10,13 +10,11 @@ use crate::reading::why;
 use crate::status::SharedStatus;
 use crate::summary::schedule::SummarySchedule;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::corrections::Corrections;
 use tokio::time::{MissedTickBehavior, interval};
-use tokio_util::sync::CancellationToken;
 
 /// Time for which usual views are valid.
 const USUAL_INTERVAL: Duration = Duration::from_secs(900);
@@ -33,8 +31,7 @@ pub(crate) struct AlertTask {
     outbox: Outbox,
     summary: SummarySchedule,
     deliveries: Vec<Delivery>,
-    /// One for each delivery, for incidents.
-    queues: Vec<DeliveryQueue>,
+    incidents: IncidentSender,
 }
 
 /// Dimension whose values are compared with their usual views.
@@ -48,12 +45,7 @@ struct WatchedDimension {
 }
 
 impl AlertTask {
-    pub(crate) fn new(
-        alert: &AlertConfig,
-        queries: CoordinatorApi,
-        deliveries: Vec<Delivery>,
-        shutdown: &CancellationToken,
-    ) -> Self {
+    pub(crate) fn new(alert: &AlertConfig, queries: CoordinatorApi, deliveries: Vec<Delivery>) -> Self {
         let watch = |dimension: &String| WatchedDimension {
             reader: ViewsReader::new(queries.clone(), &alert.site, dimension),
             detector: Detector::new(&alert.site, dimension),
@@ -67,12 +59,9 @@ impl AlertTask {
             outbox: Outbox::new(alert.quiet, queries.calendar(&alert.site)),
             alert: alert.clone(),
             corrections: Corrections::default(),
+            incidents: IncidentSender::new(queries.clone(), alert, deliveries.clone()),
             queries,
             summary,
-            queues: deliveries
-                .iter()
-                .map(|delivery| DeliveryQueue::start(delivery.clone(), shutdown))
-                .collect(),
             deliveries,
         }
     }
@@ -94,6 +83,9 @@ impl AlertTask {
             let calendar = self.queries.calendar(&self.alert.site);
             self.outbox.calendar = calendar.clone();
             let before = std::mem::replace(&mut self.corrections, settings.corrections(&self.alert.site));
+            if !self.watched.is_empty() {
+                self.incidents.follow_duty().await;
+            }
             let now = self.queries.now();
             for (at, watched) in self.watched.iter_mut().enumerate() {
                 if before != self.corrections {
@@ -105,7 +97,9 @@ impl AlertTask {
                     (!watched.is_failing).then(|| watched.detector.readiness());
                 for incident in watched.detector.judge() {
                     self.status.lock().record(incident.clone());
-                    self.outbox.push(incident);
+                    if self.incidents.is_news(&incident) {
+                        self.outbox.push(incident);
+                    }
                 }
             }
             if let Some(report) = self.outbox.due(now) {
@@ -113,11 +107,8 @@ impl AlertTask {
                 let corrections =
                     BTreeSet::from_iter(self.watched.iter().flat_map(|watched| watched.reader.corrections()));
                 let reasons = why::for_incidents(&self.queries, &self.alert.site, &report.incidents).await;
-                self.send(
-                    message::of_incidents(&self.alert, &calendar, &report, &reasons, now)
-                        .with_corrections(&corrections),
-                )
-                .await;
+                let message = message::of_incidents(&self.alert, &calendar, &report, &reasons, now);
+                self.incidents.send(message.with_corrections(&corrections), &report.incidents).await;
             }
             if !self.outbox.is_quiet(now)
                 && self.summary.is_time(&self.queries, &self.alert)
@@ -125,16 +116,6 @@ impl AlertTask {
             {
                 self.summary.send(&self.queries, &self.alert, self.deliveries.clone()).await;
             }
-        }
-    }
-
-    async fn send(&self, message: AlertMessage) {
-        if !self.queries.is_on_duty(&self.alert.name).await {
-            return tracing::info!(alert = self.alert.name, "another member sends the message");
-        }
-        let message = Arc::new(message);
-        for queue in &self.queues {
-            queue.push(Arc::clone(&message));
         }
     }
 }

@@ -78,7 +78,7 @@ fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
     let metrics = AlertMetrics::new(&mut registry);
     let alert = AlertConfig { destinations: vec![destination.clone()], ..alert() };
     let deliveries = Delivery::for_alert(&alert, &Connections::default(), &metrics).unwrap();
-    let start = |delivery| DeliveryQueue::start(delivery, &CancellationToken::new());
+    let start = |delivery| DeliveryQueue::start(delivery, |_| {}, &CancellationToken::new());
     (deliveries.into_iter().map(start).collect(), registry)
 }
 

@@ -1,4 +1,4 @@
-//! Summaries that each alert has sent, so that neither a restart nor another coordinator repeats one: `deliveries/<hash of the alert's name>`.
+//! Messages that each alert has sent, so that neither a restart nor another coordinator repeats one: `deliveries/<hash of the alert's name>`.
 //!
 //! Backups leave these objects out. An old one would make a restored cluster send a summary again.
 

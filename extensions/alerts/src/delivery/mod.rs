@@ -4,6 +4,7 @@
 //! logged and counted.
 
 pub(crate) mod email;
+pub(crate) mod incidents;
 pub(crate) mod message;
 
 use crate::config::{AlertConfig, AlertError, Destination, Secret};
@@ -24,6 +25,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Messages that wait for a destination. Further ones are dropped.
 const MAX_WAITING: usize = 32;
+/// Interval of attempts to store deliveries.
+pub(crate) const STORE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Time limit of a request, and of a test.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The last attempt is about four minutes after the first.
@@ -73,24 +76,29 @@ enum Sender {
 }
 
 impl DeliveryQueue {
-    /// Starts to deliver messages. That ends with `shutdown`, or when the queue is dropped.
-    pub(crate) fn start(delivery: Delivery, shutdown: &CancellationToken) -> Self {
+    /// Starts to deliver messages. That ends with `shutdown`, or when the queue is dropped. `on_done` gets each message after its last attempt.
+    pub(crate) fn start(
+        delivery: Delivery,
+        on_done: impl Fn(&AlertMessage) + Send + 'static,
+        shutdown: &CancellationToken,
+    ) -> Self {
         let (waiting, mut messages) = mpsc::channel::<Arc<AlertMessage>>(MAX_WAITING);
         let queue = Self { alert: delivery.alert.clone(), waiting, metrics: delivery.metrics.clone() };
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
             while let Some(message) = messages.recv().await {
                 _ = delivery.deliver(&message, |_| ready(())).await;
+                on_done(&message);
             }
         }));
         queue
     }
 
-    /// Adds a message, without waiting for its delivery.
-    pub(crate) fn push(&self, message: Arc<AlertMessage>) {
-        if let Err(error) = self.waiting.try_send(message) {
-            tracing::warn!(alert = self.alert, %error, "dropped a message: too many wait for delivery");
-            self.metrics.alert_messages.with([UNDELIVERED]).inc();
-        }
+    /// Adds a message, without waiting for its delivery. Returns false if it is dropped.
+    pub(crate) fn push(&self, message: Arc<AlertMessage>) -> bool {
+        let Err(error) = self.waiting.try_send(message) else { return true };
+        tracing::warn!(alert = self.alert, %error, "dropped a message: too many wait for delivery");
+        self.metrics.alert_messages.with([UNDELIVERED]).inc();
+        false
     }
 }
 

@@ -4,8 +4,8 @@
 
 use super::{Occasion, Summary};
 use crate::config::AlertConfig;
-use crate::delivery::Delivery;
 use crate::delivery::message::AlertMessage;
+use crate::delivery::{Delivery, STORE_AGAIN_AFTER};
 use futures::future::join_all;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, CoordinatorApi};
@@ -19,8 +19,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 const RETRY: Duration = Duration::from_secs(60);
 /// Attempts to get a complete summary. Then it is sent with a note.
 const MAX_ATTEMPTS: u32 = 10;
-/// Interval of attempts to store deliveries.
-const STORE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Characters of a stored error.
 const MAX_ERROR: usize = 300;
 
