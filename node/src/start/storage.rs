@@ -79,7 +79,10 @@ impl Storage {
             &history_stop,
         );
         let history = Arc::new(history.await?);
-        let log_copies = open_log_copies(config)?;
+        let folder = config.data.join("imported-logs");
+        let location = StoreLocation::Folder(folder.clone());
+        let log_copies =
+            Arc::new(StateCopies::open(folder).map_err(|error| StartError::Store { location, error })?);
         Ok(Self {
             journal,
             acceptance,
@@ -145,12 +148,6 @@ impl Storage {
         config.old_events = old_events;
         config.retention = retention.into();
     }
-}
-
-fn open_log_copies(config: &NodeConfig) -> Result<Arc<StateCopies>, StartError> {
-    let folder = config.data.join("imported-logs");
-    let location = StoreLocation::Folder(folder.clone());
-    StateCopies::open(folder).map(Arc::new).map_err(|error| StartError::Store { location, error })
 }
 
 async fn open_acceptance(config: &NodeConfig, was_used: bool, now: EventTime) -> Arc<Acceptance> {

@@ -5,6 +5,7 @@ use reqwest::StatusCode;
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 use tidemark_edge::Sites;
+use tidemark_model::data::frames::dictionary::mix;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::clusters::processes::free_port;
@@ -15,10 +16,10 @@ async fn a_full_spool_answers_with_retry_after_and_retried_events_count_once() {
     let mut rig = TestEdge::start_with(|config| config.spool_limit_bytes = 256 << 10).await;
     rig.cluster.as_mut().unwrap().lose_node(0).await;
     let post = |n: u64| {
-        let visitor = |event| format!("{n}-{event}-{}", "v".repeat(200));
-        // Long texts: the spool keeps URLs, but not visitors.
-        let events: Vec<Value> =
-            (0..100).map(|event| json!({"url": format!("/{}", visitor(event))})).collect();
+        // Long URLs that the spool cannot compress.
+        let word = |number: u64| format!("/{:016x}", mix(n << 32 | number));
+        let url = |event: u64| (0..12).map(|at| word(event << 8 | at)).collect::<String>();
+        let events: Vec<Value> = (0..100).map(|event| json!({"url": url(event)})).collect();
         json!({"site": "shop.example", "id": n.to_string(), "events": events})
     };
     let mut sent = 0;
