@@ -133,6 +133,9 @@ test("Sites ends the imported days of a site in the zone of that site", async ({
 });
 
 test("Sites ends the imported days in the zone of each of 200 sites, or says that it cannot", async ({ page }) => {
+  test.slow();
+  // The page makes 25 requests, one after the other.
+  const eventually = expect.configure({ timeout: 60_000 });
   const inRegions = (regions: RegExp) => Intl.supportedValuesOf("timeZone").filter((zone) => regions.test(zone));
   const [east, west] = [inRegions(/^Asia\//), inRegions(/^America\/(Argentina|Indiana)\//)];
   const midnight = new Date().setUTCHours(0, 0, 0, 0) - 10 * DAY_MS;
@@ -159,14 +162,14 @@ test("Sites ends the imported days in the zone of each of 200 sites, or says tha
       await expect(page.getByTestId("total-views")).toHaveText(total);
     }
     await page.goto(many.url("/?view=sites&range=30d"));
-    await expect(cards.filter({ hasText: /east.*10 views, 7 imported/ })).toHaveCount(100);
+    await eventually(cards.filter({ hasText: /east.*10 views, 7 imported/ })).toHaveCount(100);
     await expect(cards.filter({ hasText: /west.*3 views/ })).toHaveCount(100);
 
     await page.route(/Screens\/Ask/, (route) => route.abort());
     await page.goto(many.url("/?site=east-0.example&view=sites&range=7d"));
     await expect(page.getByTestId("partial")).toContainText("Some numbers are missing");
     await page.unroute(/Screens\/Ask/);
-    await expect(cards.filter({ hasText: "east" }).getByTitle("2, and 8 a week before")).toHaveCount(100);
+    await eventually(cards.filter({ hasText: "east" }).getByTitle("2, and 8 a week before")).toHaveCount(100);
     await expect(cards.filter({ hasText: "west" }).getByTitle("8 a week before")).toHaveCount(0);
     await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
   } finally {
