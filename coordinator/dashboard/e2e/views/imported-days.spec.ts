@@ -165,6 +165,15 @@ test("Sites ends the imported days in the zone of each of 200 sites, or says tha
     await eventually(cards.filter({ hasText: /east.*10 views, 7 imported/ })).toHaveCount(100);
     await expect(cards.filter({ hasText: /west.*3 views/ })).toHaveCount(100);
 
+    // Until the days of the sites arrive, the rows may lack an imported day, and must not be saved.
+    const exportMenu = page.getByLabel("Export Sites", { exact: true });
+    await expect(exportMenu).toBeVisible();
+    await page.route(/Screens\/Ask/, () => {});
+    await page.reload();
+    await expect(cards).toHaveCount(200);
+    await expect(exportMenu).toHaveCount(0);
+    await page.unroute(/Screens\/Ask/);
+
     await page.route(/Screens\/Ask/, (route) => route.abort());
     await page.goto(many.url("/?site=east-0.example&view=sites&range=7d"));
     await expect(page.getByTestId("partial")).toContainText("Some numbers are missing");

@@ -82,7 +82,7 @@ export function SitesView(props: ViewProps) {
         <span class="muted wide-only">{words}</span>
         <SortButton title="Name" {...head("name")} />
         <SortButton title={measureTitle(count)} {...head("size")} />
-        <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} all={allTotals} />
+        {ownDays && <Export name="Sites" scope={{ ...read, site: "*" }} rows={() => rows} all={allTotals} />}
       </div>
       <Problems {...screen} reported={reported} notice={notice} />
       <ul class="sites" {...useArrowKeys()}>
