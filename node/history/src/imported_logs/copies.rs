@@ -5,6 +5,7 @@
 
 use super::{FOLDER, erased_ms_in, parse_path, site_path, write_in};
 use crate::store::{ObjectInfo, OpenError, Store, StoreError, StoreLocation};
+use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
@@ -12,6 +13,11 @@ use tidemark_proto::v1;
 
 /// Time after which the lines of a finished import have long left the journals.
 const KEPT_FOR: Duration = Duration::from_hours(24);
+
+/// Limit of a site: the states of about 2,000 logs with a million lines each.
+const MAX_SITE_BYTES: u64 = 64 << 20;
+/// Least room of a file on a disk.
+const BLOCK_BYTES: u64 = 4 << 10;
 
 /// States of logs that were imported lately, laid out as in the store.
 pub struct StateCopies {
@@ -32,14 +38,25 @@ impl StateCopies {
         if self.folder.exists() { self.files.list(folder).await } else { Ok(Vec::new()) }
     }
 
-    /// Keeps a state that the store has accepted.
+    /// Keeps a state that the store has accepted. Beyond the limit of a site, it replaces the copies whose lines have left the journals first.
     ///
     /// # Errors
     /// If the disk fails.
     pub async fn keep(&self, site: &str, log: v1::LogState) -> Result<(), StoreError> {
         // Without the folder, the write fails with the same cause.
         _ = self.files.create_folder();
-        write_in(&self.files, &site_path(FOLDER, site), log).await.map(drop)
+        let folder = &site_path(FOLDER, site);
+        write_in(&self.files, folder, log).await?;
+        let mut copies = self.list(folder).await?;
+        copies.sort_by_key(|copy| Reverse((is_sending(copy), copy.modified)));
+        let mut bytes = 0;
+        for copy in copies {
+            bytes += copy.size_bytes.max(BLOCK_BYTES);
+            if bytes > MAX_SITE_BYTES {
+                self.files.delete(&copy.path).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes the states of a site into the store, unless it has the same or later ones.
@@ -60,8 +77,7 @@ impl StateCopies {
     pub async fn delete_old(&self, store: &Store, now: EventTime) -> Result<(), StoreError> {
         for copy in self.list(FOLDER).await?.iter().filter(|copy| copy.modified < now.minus(KEPT_FOR)) {
             self.put_back_or_erase(store, copy).await?;
-            let is_sending = parse_path(&copy.path).is_some_and(|(_, _, progress)| progress % 2 == 1);
-            if !is_sending {
+            if !is_sending(copy) {
                 self.files.delete(&copy.path).await?;
             }
         }
@@ -87,9 +103,13 @@ impl StateCopies {
     }
 }
 
+fn is_sending(copy: &ObjectInfo) -> bool {
+    parse_path(&copy.path).is_some_and(|(_, _, progress)| progress % 2 == 1)
+}
+
 #[cfg(test)]
 mod tests {
-    use super::super::{erase, list};
+    use super::super::{MAX_STATE_BYTES, erase, list};
     use super::*;
     use std::fs::File;
     use std::time::UNIX_EPOCH;
@@ -98,6 +118,22 @@ mod tests {
 
     async fn names(store: &Store) -> Vec<String> {
         list(store, &site_path(FOLDER, SITE)).await.unwrap().into_iter().map(|(name, _)| name).collect()
+    }
+
+    #[tokio::test]
+    async fn one_state_beyond_the_limit_replaces_the_oldest_one_of_a_finished_import() {
+        let folder = tempfile::tempdir().unwrap();
+        let copies = StateCopies::open(folder.path().join("copies")).unwrap();
+        let fitting = MAX_SITE_BYTES / MAX_STATE_BYTES as u64;
+        for number in 0..=fitting {
+            let (name, progress) = (format!("{number:02}"), if number == 0 { 3 } else { 2 });
+            let file = copies.folder.join(site_path(FOLDER, SITE)).join(format!("{name}.{progress}"));
+            let state = vec![0; MAX_STATE_BYTES].into();
+            copies.keep(SITE, v1::LogState { name, progress, state }).await.unwrap();
+            File::open(file).unwrap().set_modified(UNIX_EPOCH + Duration::from_hours(number)).unwrap();
+        }
+        let kept = names(&copies.files).await;
+        assert_eq!((kept.len() as u64, &kept[..2]), (fitting, &["00", "02"].map(String::from)[..]));
     }
 
     #[tokio::test]
