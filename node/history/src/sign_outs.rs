@@ -17,6 +17,10 @@ pub async fn read(store: &Store) -> Result<BTreeSet<SignOut>, StoreError> {
     Ok(objects.iter().filter_map(|object| SignOut::parse(object.path.rsplit('/').next()?)).collect())
 }
 
+pub(crate) async fn write(store: &Store, sign_out: &SignOut) -> Result<(), StoreError> {
+    store.put(&format!("{FOLDER}/{sign_out}"), "signed out\n".into()).await
+}
+
 /// Replaces the sign-outs that were [`read`]. Those that other nodes have added since then stay.
 ///
 /// # Errors
@@ -28,7 +32,7 @@ pub async fn replace(
 ) -> Result<(), StoreError> {
     // Newer sign-outs stand for an evicted one, so they are written first.
     for sign_out in wanted.difference(stored) {
-        store.put(&format!("{FOLDER}/{sign_out}"), "signed out\n".into()).await?;
+        write(store, sign_out).await?;
     }
     for sign_out in stored.difference(wanted) {
         store.delete(&format!("{FOLDER}/{sign_out}")).await?;

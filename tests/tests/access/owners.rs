@@ -425,8 +425,10 @@ async fn records_survive_two_coordinators_an_outage_and_a_backup() {
         let path = format!("/v1/settings/resumptions?id={}", record["id"].as_str().unwrap());
         assert_eq!(rescuer.send(Method::POST, &path, "").await.status(), 204);
     }
-    until("the owner is back", async || owner.status("/v1/settings").await == 200).await;
-    let removal = &owner.get("/v1/settings").await["records"][0];
+    let resumed = rescuer.get(&listing).await.to_string();
+    assert!(!resumed.contains(r#""isSuspended":true"#), "{resumed}");
+    assert_eq!(owner.status("/v1/settings").await, 401, "the session may have been signed out");
+    let removal = &rescuer.get("/v1/settings").await["records"][0];
     assert_eq!([&removal["kind"], &removal["eraseAt"]], [&json!("removal"), &Value::Null]);
 }
 

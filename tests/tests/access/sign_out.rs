@@ -5,7 +5,7 @@ use super::tenants::until;
 use reqwest::{Method, Response};
 use serde_json::json;
 use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port};
+use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, free_port, run};
 use tidemark_tests::clusters::secured::Secured;
 
 pub(super) struct Members(pub(super) Secured);
@@ -97,6 +97,33 @@ async fn a_copied_cookie_ends_at_other_coordinators_and_after_a_restart_of_every
         until("the late sign-out arrives", async || !members.accepts(coordinator, &during_outage).await)
             .await;
     }
+}
+
+#[tokio::test]
+async fn a_restore_of_an_earlier_backup_revives_no_copied_cookie() {
+    let members = Members::new();
+    let [store, backups, restored] =
+        ["n1-store", "backups", "n2-store"].map(|name| members.0.folder().join(name).display().to_string());
+    let seed = address();
+    let node = members.node("n1", &seed, &[]).await;
+    let coordinator = members.coordinator(&seed, &[]).await;
+    let copied = members.sign_in(&coordinator).await;
+    until("the backup", async || {
+        run(&["backup", "--store", &store, "--to", &backups]).await.status.success()
+    })
+    .await;
+    members.sign_out(&coordinator, &copied).await;
+    node.kill().await;
+    coordinator.kill().await;
+
+    assert!(run(&["restore", "--from", &backups, "--store", &restored]).await.status.success());
+    let seed = address();
+    let _node = members.node("n2", &seed, &[]).await;
+    let first = members.coordinator(&seed, &[]).await;
+    let fresh = members.sign_in(&first).await;
+    let second = members.coordinator(&seed, &[]).await;
+    until("the sign-outs are read", async || members.accepts(&second, &fresh).await).await;
+    assert!(!members.accepts(&second, &copied).await);
 }
 
 #[tokio::test]

@@ -157,7 +157,7 @@ pub(crate) async fn restore(options: &RestoreOptions) -> anyhow::Result<()> {
     output::print("Start all nodes with this location as --store.\n")?;
     if records.iter().any(|record| record.is_suspended) {
         output::print(
-            "Then sign in with a link of `tidemark owner`, and resume in Settings what should work again.\n",
+            "Then sign in with a link of `tidemark owner`, and resume in Settings what should work again. Each person needs a new link.\n",
         )?;
     }
     Ok(())

@@ -35,6 +35,11 @@ impl fmt::Display for SignOut {
 }
 
 impl SignOut {
+    /// Returns the end of all sessions that exist at this time. It stands for the sign-outs that a restore has lost.
+    pub const fn for_everyone(at: EventTime) -> Self {
+        Self { at, until: EventTime::MAX, owner: 0, session: 0 }
+    }
+
     /// Parses the output of `Display`.
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(4, '_');
@@ -54,7 +59,7 @@ pub struct SignOuts {
     sessions: BTreeSet<u128>,
     /// Time of the oldest sign-out of each owner who has reached the limit.
     owner_cutoffs: BTreeMap<u64, EventTime>,
-    /// Time of the oldest sign-out of a full set.
+    /// Time of the last sign-out for everyone, or of the oldest sign-out of a full set.
     cutoff: Option<EventTime>,
     digest: u64,
 }
@@ -80,7 +85,8 @@ impl SignOuts {
             if *count == MAX_PER_OWNER {
                 self.owner_cutoffs.insert(sign_out.owner, sign_out.at);
             }
-            if self.all.len() == MAX_SIGN_OUTS {
+            if self.all.len() == MAX_SIGN_OUTS || sign_out == SignOut::for_everyone(sign_out.at) {
+                // Older sign-outs add nothing.
                 self.cutoff = Some(sign_out.at);
                 break;
             }
@@ -146,6 +152,17 @@ mod tests {
         assert!(!set.contains(0) && set.refuses(0, 1, START));
         assert!(!set.refuses(u128::MAX, 2, START));
         assert!(!set.refuses(u128::MAX, 1, EventTime::from_unix_ms(2)));
+    }
+
+    #[test]
+    fn a_sign_out_for_everyone_ends_only_the_sessions_before_it_and_does_not_expire() {
+        let at = EventTime::from_unix_ms;
+        let mut set = SignOuts::default();
+        set.merge([sign_out(5, 1), SignOut::for_everyone(at(10)), sign_out(20, 1)], START);
+        assert!(set.refuses(5, 1, at(1)) && set.refuses(7, 2, at(10)) && set.refuses(20, 1, at(15)));
+        assert!(!set.refuses(7, 2, at(11)));
+        set.merge([], at(2_000_000));
+        assert!(set.refuses(7, 2, at(10)) && !set.refuses(7, 2, at(11)));
     }
 
     #[test]

@@ -22,11 +22,12 @@ use crate::store::probe::mark_restored;
 use crate::store::retry::RetryError;
 use crate::store::retry::retry;
 use crate::store::{ObjectInfo, StoreIdentity};
-use crate::{deliveries, imported_logs};
+use crate::{deliveries, imported_logs, sign_outs};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
 use std::time::Duration;
+use tidemark_model::cluster::sign_outs::SignOut;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::owner::change::suspend;
 use tidemark_proto::v1::{Goal, SharedLink};
@@ -248,7 +249,7 @@ impl Backups {
     }
 
     /// Makes an empty location the store as it was at a backup. The store keeps its identity, so that nodes accept it, and
-    /// imports send no line twice. It records the time from the backup until `now` as lost.
+    /// imports send no line twice. It records the time from the backup until `now` as lost, and ends all sessions.
     ///
     /// # Errors
     /// See [`TransferError`]. No node joins the location then.
@@ -279,6 +280,9 @@ impl Backups {
         date_rules(target, &objects).await?;
         let suspending = || settings::change(&target.store, target.settings.seed, suspend);
         retry(&target.policy(settings::FOLDER), pending(), suspending).await?;
+        let everyone = SignOut::for_everyone(now);
+        retry(&target.policy(sign_outs::FOLDER), pending(), || sign_outs::write(&target.store, &everyone))
+            .await?;
         target.set_identity(&identity.to_string()).await?;
         Ok(Volume::of(objects.iter().map(|object| object.size_bytes)))
     }
@@ -313,14 +317,8 @@ fn is_of_backup(path: &str) -> bool {
         let folder = path.split('/').next().unwrap_or_default();
         checksum.len() == 16
             && (manifest::is_history_or_note(path)
-                || [
-                    erasures::FOLDER,
-                    rules::FOLDER,
-                    crate::sign_outs::FOLDER,
-                    Goal::FOLDER,
-                    settings::FOLDER,
-                ]
-                .contains(&folder))
+                || [erasures::FOLDER, rules::FOLDER, sign_outs::FOLDER, Goal::FOLDER, settings::FOLDER]
+                    .contains(&folder))
     })
 }
 

@@ -92,7 +92,7 @@ export function Suspended({ record, subject }: Pick<DeleteProps, "record" | "sub
             <ChangeForm action="Resume" onSubmit={() => resumeRecord(record.id)} onClose={close}>
               <p>
                 {record.kind === "person"
-                  ? "This person comes from a restored backup, and may have been removed since. Resume only if the person should still have access."
+                  ? "This person comes from a restored backup, and may have been removed since. Resume only if the person should still have access, and then make a new link."
                   : "This was suspended because its author was removed, or because it comes from a restored backup. Resume it only if it should still work. You become its author."}
               </p>
             </ChangeForm>
