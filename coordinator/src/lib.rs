@@ -222,7 +222,8 @@ impl Coordinator {
         ));
         let schema = Arc::clone(&config.schema);
         let similar_sites = Arc::new(SimilarSites::new(Arc::clone(&peers)));
-        let shared_links = Arc::new(SharedLinks::new(Arc::clone(&peers), Arc::clone(&parts.clock)));
+        let shared_links =
+            Arc::new(SharedLinks::new(Arc::clone(&peers), access.clone(), Arc::clone(&parts.clock)));
         tokio::spawn(tasks.clone().run_until_cancelled_owned(Arc::clone(&shared_links).follow()));
         let posts = PostAdmission::new(config.post_budget_bytes(), config.max_posts, config.ingest_timeout);
         let events = EventForwarder::new(

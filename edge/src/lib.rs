@@ -200,6 +200,7 @@ impl Edge {
             metrics: parts.metrics.clone(),
             run: parts.producer.as_u128() as u64,
             contact: v1::EdgeContact {
+                token: String::new(),
                 address: address.to_string(),
                 has_tls: parts.tls.is_some(),
                 path: config.path.clone(),

@@ -18,7 +18,7 @@ use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_proto::v1::SharedLink;
-use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token, TokenHash};
+use tidemark_server::access::token::{RANDOM_BYTES, Scope, Token, TokenHash, TokenId};
 use tidemark_server::access::token_file::{TokenEntry, TokenFile};
 
 /// Commands on tokens.
@@ -192,15 +192,13 @@ async fn revoke(options: &RevokeTokenOptions) -> anyhow::Result<()> {
         Ok(links) => {
             for link in links.iter().filter(|link| link.expires_ms > now.as_unix_ms()) {
                 output::note(&format!(
-                    "its shared link {} of {} still works: delete it under Share in the dashboard",
+                    "its shared link {} of {} ends with it: make a new one if it is still needed",
                     quoted(&link.name),
                     link.site
                 ));
             }
         }
-        Err(error) => output::note(&format!(
-            "its shared links still work. Share in the dashboard lists them, and so does --store ({error})"
-        )),
+        Err(error) => output::note(&format!("its shared links end with it. --store lists them ({error})")),
     }
     Ok(())
 }
@@ -211,7 +209,7 @@ async fn shared_links(options: &RevokeTokenOptions) -> anyhow::Result<Vec<Shared
     let store = Store::attach(&location)?;
     anyhow::ensure!(store.identity().await?.is_some(), "there is no store in {location}");
     let mut links: Vec<SharedLink> = site_records::read(&store, "", &[]).await?;
-    links.retain(|link| link.maker.split(' ').take(2).eq(["token", &options.id]));
+    links.retain(|link| TokenId::from_holder(&link.maker) == TokenId::parse(&options.id));
     Ok(links)
 }
 

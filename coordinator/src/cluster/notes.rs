@@ -8,9 +8,10 @@ use crate::cluster::routing::{NO_NODES, Peer};
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
 use tidemark_model::owner::{Role, keeps_role};
-use tidemark_proto::v1;
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
-use tidemark_server::http_error::ApiError;
+use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
+use tidemark_server::access::Access;
+use tidemark_server::http_error::{ApiError, code_name};
 use tidemark_server::net::link::Link;
 use tokio::time::timeout_at;
 use tonic::{Code, Request, Response, Status};
@@ -47,23 +48,28 @@ pub(crate) async fn exchange_deliveries(
 ) -> Result<v1::Deliveries, ApiError> {
     let request = v1::DeliveriesRequest { alert: alert.to_owned(), replace };
     let reply = call(peers, "deliveries", request, |link, request| async move {
-        NoteStoreClient::new(link).exchange_deliveries(request).await
+        NoteStoreClient::new(link)
+            .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
+            .exchange_deliveries(request)
+            .await
     });
     reply.await
 }
 
+/// Applies the change of a request, if it has one, and returns the links that work.
 pub(crate) async fn exchange_links(
     peers: &Peers,
+    access: &Access,
     request: v1::SharedLinksRequest,
 ) -> Result<Vec<v1::SharedLink>, ApiError> {
-    let reply = call(peers, "shared links", request, |link, request| async move {
-        NoteStoreClient::new(link)
-            .max_decoding_message_size(MAX_LINKS_BYTES)
-            .exchange_shared_links(request)
-            .await
-    });
-    let mut links = reply.await?.links;
-    // A link ends with its site, and with the right of the person who made it.
+    let mut links = match exchange_stored_links(peers, request.clone()).await {
+        Err(full) if full.code == code_name(Code::FailedPrecondition) => {
+            free_room(peers, access).await?;
+            exchange_stored_links(peers, request).await?
+        }
+        links => links?,
+    };
+    // A link ends with its site, and with the right of the person or token that made it.
     let followed = peers
         .settings
         .wait_until_known()
@@ -73,8 +79,33 @@ pub(crate) async fn exchange_links(
     links.retain(|link| {
         !settings.is_removed(&link.site)
             && keeps_role(&settings.version, &link.maker, Role::Editor, &link.site)
+            && access.token_keeps_role(&link.maker, Role::Editor, &link.site)
     });
     Ok(links)
+}
+
+/// Deletes the links that have ended with their tokens. No list shows them, but they count against the limits.
+async fn free_room(peers: &Peers, access: &Access) -> Result<(), ApiError> {
+    for link in exchange_stored_links(peers, v1::SharedLinksRequest::default()).await? {
+        if !access.token_keeps_role(&link.maker, Role::Editor, &link.site) {
+            let request = v1::SharedLinksRequest { site: link.site, add: None, delete: Some(link.id) };
+            exchange_stored_links(peers, request).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn exchange_stored_links(
+    peers: &Peers,
+    request: v1::SharedLinksRequest,
+) -> Result<Vec<v1::SharedLink>, ApiError> {
+    let reply = call(peers, "shared links", request, |link, request| async move {
+        NoteStoreClient::new(link)
+            .max_decoding_message_size(MAX_LINKS_BYTES)
+            .exchange_shared_links(request)
+            .await
+    });
+    Ok(reply.await?.links)
 }
 
 /// Calls a method of the first node that answers. Errors name the `subject`, which is a plural.

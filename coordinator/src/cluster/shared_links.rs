@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_proto::v1;
+use tidemark_server::access::Access;
 use tidemark_server::access::caller::{LinkFilter, LinkGrant};
 use tidemark_server::access::token::hash_secret;
 use tidemark_server::log_throttle::LogThrottle;
@@ -35,6 +36,7 @@ pub(crate) enum LinkRejection {
 
 pub(crate) struct SharedLinks {
     peers: Arc<Peers>,
+    access: Access,
     clock: Arc<dyn Clock>,
     listing: watch::Sender<Listing>,
     load_wanted: Notify,
@@ -52,8 +54,8 @@ struct Listing {
 }
 
 impl SharedLinks {
-    pub(crate) fn new(peers: Arc<Peers>, clock: Arc<dyn Clock>) -> Self {
-        Self { peers, clock, listing: watch::Sender::default(), load_wanted: Notify::new() }
+    pub(crate) fn new(peers: Arc<Peers>, access: Access, clock: Arc<dyn Clock>) -> Self {
+        Self { peers, access, clock, listing: watch::Sender::default(), load_wanted: Notify::new() }
     }
 
     /// Returns the link of a secret. The link is watched as long as the result is held.
@@ -101,8 +103,11 @@ impl SharedLinks {
     }
 
     async fn load(&self) -> Result<Vec<v1::SharedLink>, String> {
-        let reply =
-            timeout(LOAD_TIMEOUT, exchange_links(&self.peers, v1::SharedLinksRequest::default())).await;
+        let reply = timeout(
+            LOAD_TIMEOUT,
+            exchange_links(&self.peers, &self.access, v1::SharedLinksRequest::default()),
+        )
+        .await;
         reply.map_err(|error| error.to_string())?.map_err(|error| error.message)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A file keeps the last two, so that an edge also has them after a restart while the nodes are away.
 
-use super::{Peers, Roster};
+use super::{Peers, Roster, token_id};
 use crate::private_file;
 use crate::readers::old_files;
 use crate::sites::Sites;
@@ -55,6 +55,10 @@ pub(crate) struct CheckIn {
     names: Vec<String>,
     /// Addresses of the nodes, as the last of them has named them.
     nodes: Vec<String>,
+    /// Edges of the last full reply.
+    named: Vec<v1::OtherEdge>,
+    /// Ids of the tokens of other edges that the last reply calls ended.
+    ended_tokens: Vec<String>,
     renewed: EventTime,
     /// Version of the last full reply; `None` if this edge has news.
     version: Option<u64>,
@@ -78,6 +82,8 @@ impl CheckIn {
             nodes: stored.nodes.clone(),
             stored,
             names: Vec::new(),
+            named: Vec::new(),
+            ended_tokens: Vec::new(),
             renewed: EventTime::EPOCH,
             version: None,
             failures: LogThrottle::default(),
@@ -88,7 +94,7 @@ impl CheckIn {
         } else {
             peers.set_secret(stored.secret.clone());
             peers.roster.write().former.clone_from(&stored.former_edges);
-            peers.set_others(&stored.edges);
+            peers.set_others(&stored.edges, &[]);
         }
         peers.parts.memory.salts.merge(&stored.sites, clock.now());
         Ok(check_in)
@@ -168,6 +174,8 @@ impl CheckIn {
             let is_full = self.version.is_none();
             let Some(reply) = self.call(client.clone()).await else { break };
             self.nodes.clone_from(&reply.nodes);
+            let has_other_tokens = self.ended_tokens != reply.ended_tokens;
+            self.ended_tokens.clone_from(&reply.ended_tokens);
             if reply.has_twin {
                 tracing::info!("another edge runs with a copy of this spool: taking a new id");
                 _ = draw_secret(&self.peers);
@@ -178,7 +186,10 @@ impl CheckIn {
             } else if self.version != Some(reply.version) {
                 self.version = None;
             } else {
-                if may_have_changed {
+                if has_other_tokens {
+                    self.peers.set_others(&self.named, &self.ended_tokens);
+                }
+                if may_have_changed || has_other_tokens {
                     self.store().await;
                 }
                 return true;
@@ -195,6 +206,9 @@ impl CheckIn {
         let evictions = unreported_evictions.load(Relaxed).min(u32::MAX.into());
         let mut request =
             v1::CheckInRequest { evictions: evictions as u32, ..self.peers.check_in_request(false) };
+        let mut tokens = BTreeSet::from_iter(self.peers.other_tokens());
+        tokens.extend(self.named.iter().map(|edge| token_id(edge).to_owned()));
+        request.other_tokens = tokens.into_iter().collect();
         if self.version.is_none() {
             request.contact = Some(parts.contact.clone());
             request.sites = parts.memory.salts.shared(self.clock.now());
@@ -223,7 +237,8 @@ impl CheckIn {
         let salts = self.peers.parts.memory.salts.clone();
         self.version = Some(reply.version);
         salts.merge(&reply.sites, self.clock.now());
-        self.peers.set_others(&reply.edges);
+        self.named.clone_from(&reply.edges);
+        self.peers.set_others(&self.named, &self.ended_tokens);
         self.renew();
         let has_zones = !reply.sites.is_empty() && reply.sites.iter().all(|site| !site.timezone.is_empty());
         if has_zones && salts.settle_inherited(self.clock.now()) {

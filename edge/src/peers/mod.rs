@@ -10,7 +10,7 @@
 //! Invariants:
 //! * A post is passed on once. An edge places each post that another one hands it.
 //! * An edge that starts, or that has stood still, owns nothing until the others have sent it their memory.
-//! * An edge whose token the nodes refuse works with no other edge.
+//! * An edge whose token the nodes refuse works with no other edge. The others do not rely on that: they drop it when its token has ended.
 
 pub(crate) mod check_in;
 pub(crate) mod message;
@@ -105,6 +105,10 @@ impl Roster {
             self.others.values().filter(move |peer| peer.standing().is_some() && peer.has_site(name));
         present.map(move |peer| (weight(name, peer.id), peer))
     }
+}
+
+fn token_id(edge: &v1::OtherEdge) -> &str {
+    edge.contact.as_ref().map_or("", |contact| &contact.token)
 }
 
 fn weight(site: &str, edge: u64) -> u64 {
@@ -327,11 +331,21 @@ impl Peers {
         *self.roster.write() = Roster { id: edge_id(&secret), secret, ..Roster::default() };
     }
 
-    /// Follows the edges that a node names. One that it does not name stays while it answers: the node may have just started.
-    fn set_others(self: &Arc<Self>, named: &[v1::OtherEdge]) {
+    /// Returns the ids of the tokens of the present and the former edges.
+    fn other_tokens(&self) -> Vec<String> {
+        let roster = self.roster.read();
+        let former = roster.former.iter().map(token_id);
+        roster.others.values().map(|peer| peer.token_id()).chain(former).map(str::to_owned).collect()
+    }
+
+    /// Follows the edges that a node names, unless their tokens have ended. One that it does not name stays while it answers: the node may
+    /// have just started.
+    fn set_others(self: &Arc<Self>, named: &[v1::OtherEdge], ended_tokens: &[String]) {
+        let is_valid = |token: &str| ended_tokens.iter().all(|ended| ended != token);
         let mut others = BTreeMap::new();
         let mut before = self.roster.read().others.clone();
-        for described in named {
+        before.retain(|_, peer| is_valid(peer.token_id()));
+        for described in named.iter().filter(|described| is_valid(token_id(described))) {
             let known = before.remove(&described.id).filter(|peer| peer.update(described));
             if described
                 .contact
@@ -350,6 +364,7 @@ impl Peers {
         roster
             .former
             .retain(|edge| !before.contains_key(&edge.id) && named.iter().all(|named| named.id != edge.id));
+        roster.former.retain(|edge| is_valid(token_id(edge)));
         roster.former.splice(..0, before.values().map(|peer| peer.describe()));
         roster.former.truncate(MAX_FORMER_EDGES);
         drop(roster);

@@ -138,6 +138,10 @@ impl Peer {
         }
     }
 
+    pub(super) fn token_id(&self) -> &str {
+        &self.connection.contact.token
+    }
+
     pub(super) fn has_site(&self, name: &str) -> bool {
         self.connection.sites.read().contains(name)
     }

@@ -129,7 +129,10 @@ pub(crate) fn routes(
     let routes = GrpcServices::new(access)
         .with_upload_bytes(services.upload_bytes())
         .service(ingest, INGEST_CALLS)
-        .service(EdgesServer::new(services.edges()).max_decoding_message_size(MAX_MESSAGE_BYTES), EDGE_CALLS)
+        .service(
+            EdgesServer::new(services.edges(access.clone())).max_decoding_message_size(MAX_MESSAGE_BYTES),
+            EDGE_CALLS,
+        )
         .service(admin, ADMIN_CALLS)
         .service(refused, tidemark_refused::CALLS)
         .service_for_members(cluster)
@@ -137,7 +140,9 @@ pub(crate) fn routes(
         .service_for_members(
             SettingsStoreServer::new(services.clone()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES),
         )
-        .service_for_members(NoteStoreServer::new(services.notes()))
+        .service_for_members(
+            NoteStoreServer::new(services.notes()).max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES),
+        )
         .service_for_members(AcceptanceServer::new(services.clone()));
     let routes = add_standard_services(routes, SERVICES, move || future::ready(services.is_ready()))?;
     Ok(routes.into_router().layer(axum::middleware::map_response(reserve_until_sent)))

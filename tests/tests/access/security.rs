@@ -429,6 +429,73 @@ async fn open_streams_end_when_their_token_is_revoked() {
     assert_eq!(code(analytics.query(wire_question(OURS)).await), Code::Unauthenticated);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shared_link_ends_with_the_token_that_made_it_and_frees_its_room() {
+    let world = TestWorld::start().await;
+    assert_eq!(world.post("/v1/events", "ingest", &json!({"site": OURS, "url": "/"})).await.0, 200);
+    let links = format!("/v1/shared-links?site={OURS}");
+    let mut queries = BTreeMap::new();
+    for token in ["query", "all"] {
+        let (status, link) =
+            world.post(&links, token, &json!({"name": token, "expires": "2100-01-01"})).await;
+        assert_eq!(status, 200, "{link}");
+        queries.insert(token, format!("{}v1/query?site={OURS}", link["path"].as_str().unwrap()));
+        assert_eq!(world.get(&queries[token], "none").await.0, 200);
+    }
+    let add = async |number: usize| {
+        world.post(&links, "all", &json!({"name": number.to_string(), "expires": "2100-01-01"})).await.1
+    };
+    for number in 3..=200 {
+        assert!(add(number).await["path"].is_string());
+    }
+    assert_eq!(add(201).await["code"], "failed_precondition");
+
+    revoke(&world.secured, &world.tokens["query"]).await;
+    until("the link ends", async || world.get(&queries["query"], "none").await.0 == 401).await;
+    assert_eq!(world.get(&queries["all"], "none").await.0, 200);
+    assert_eq!(add(201).await["links"].as_array().map(Vec::len), Some(200));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edge_drops_another_one_whose_token_is_revoked() {
+    let world = TestWorld::start().await;
+    let mut edges = Vec::new();
+    for token in ["all", "ingest"] {
+        let listen = format!("127.0.0.1:{}", free_port());
+        let [spool, file, ca] = [token, "token", "certs/ca.crt"]
+            .map(|name| world.secured.folder().join(name).display().to_string());
+        std::fs::write(&file, &world.tokens[token]).unwrap();
+        let to = format!("https://{}", world.node);
+        let flags = [
+            "--sites",
+            OURS,
+            "--listen",
+            &listen,
+            "--to",
+            &to,
+            "--spool",
+            &spool,
+            "--token-file",
+            &file,
+            "--ca",
+            &ca,
+        ];
+        edges.push((
+            Process::start(&[&["edge"], &flags[..]].concat(), "edge is listening").await.unwrap(),
+            listen,
+            spool,
+        ));
+    }
+    // An edge calls only the present and former edges that this file has. So the other one gets nothing more, even if it ignores the nodes.
+    let knows_other = || {
+        let state = std::fs::read(format!("{}/salts", edges[0].2)).unwrap_or_default();
+        String::from_utf8_lossy(&state).contains(&edges[1].1)
+    };
+    until("the edges meet", async || knows_other()).await;
+    revoke(&world.secured, &world.tokens["ingest"]).await;
+    until("the other edge is dropped", async || !knows_other()).await;
+}
+
 /// Creates an expired certificate of a member.
 fn make_expired(secured: &Secured) {
     use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair};

@@ -103,7 +103,7 @@ impl Keyring {
         }
         let token = Token::parse(text).ok_or(TokenRejection::Unknown)?;
         let mut key = self.keys.read().get(token.id()).cloned();
-        if key.is_none() && token.is_for_settings() {
+        if key.is_none() && token.id().is_for_settings() {
             let stored = self.stored.read();
             key = stored.as_ref().ok_or(TokenRejection::Unconfirmed)?.get(token.id()).cloned();
         }
@@ -114,6 +114,22 @@ impl Keyring {
             Some(key) if key.revoked => Err(TokenRejection::Revoked),
             Some(key) if key.expires.is_some_and(|expires| expires <= now) => Err(TokenRejection::Expired),
             Some(key) => Ok(key.grant),
+        }
+    }
+
+    /// Returns the permissions of a valid token of the file.
+    pub(super) fn file_grant(&self, id: &TokenId) -> Option<Arc<Grant>> {
+        self.keys.read().get(id).map(|key| Arc::clone(&key.grant)).filter(|grant| !grant.ended.is_cancelled())
+    }
+
+    /// Returns true if a token was revoked or has expired. One that the file lacks may still be on its way to this member.
+    pub(super) fn has_ended(&self, id: &TokenId) -> bool {
+        match self.keys.read().get(id) {
+            Some(key) => key.grant.ended.is_cancelled(),
+            None => {
+                id.is_for_settings()
+                    && self.stored.read().as_ref().is_some_and(|stored| !stored.contains_key(id))
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use crate::access::keyring::{Keyring, TokenRejection};
 use crate::access::local::is_local;
 use crate::access::metrics::AccessMetrics;
 use crate::access::sessions::{SessionRejection, Sessions};
+use crate::access::token::TokenId;
 use crate::access::{Requirement, revocable_body};
 use crate::http_error::ApiError;
 use crate::net::link::MEMBER_SECRET;
@@ -21,7 +22,7 @@ use std::fmt;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 use tidemark_model::data::time::Clock;
-use tidemark_model::owner::Settings;
+use tidemark_model::owner::{Role, Settings};
 use tonic::{Code, Status};
 
 /// Access control of a process.
@@ -94,6 +95,18 @@ impl Access {
     /// Returns the valid tokens of the file.
     pub fn file_grants(&self) -> Vec<Arc<Grant>> {
         self.guard.iter().flat_map(|guard| guard.keyring.file_grants()).collect()
+    }
+
+    /// Returns false if a holder is a token that has ended, or lacks this role on a site.
+    pub fn token_keeps_role(&self, holder: &str, role: Role, site: &str) -> bool {
+        let Some((guard, id)) = self.guard.as_ref().zip(TokenId::from_holder(holder)) else { return true };
+        let grant = guard.keyring.file_grant(&id);
+        grant.is_some_and(|grant| grant.roles.get(&role).is_some_and(|sites| sites.include(site)))
+    }
+
+    /// Returns true if the token with this id was revoked, or has expired.
+    pub fn has_ended(&self, id: &TokenId) -> bool {
+        self.guard.as_ref().is_some_and(|guard| guard.keyring.has_ended(id))
     }
 
     /// Counts a token that a handler rejected.

@@ -80,6 +80,15 @@ impl TokenId {
         let digits = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         (digits && text.len() == 2 * ID_BYTES).then(|| Self(text.to_owned()))
     }
+
+    /// Returns the id in the `holder` of a grant; `None` for a person or an account.
+    pub fn from_holder(holder: &str) -> Option<Self> {
+        Self::parse(holder.strip_prefix("token ")?.split(' ').next()?)
+    }
+
+    pub(super) fn is_for_settings(&self) -> bool {
+        self.0.starts_with(&format!("{:04x}", u16::from_be_bytes(STORED_MARK)))
+    }
 }
 
 impl TryFrom<String> for TokenId {
@@ -180,10 +189,6 @@ impl Token {
     pub fn for_settings(mut random: [u8; RANDOM_BYTES]) -> Self {
         random[..STORED_MARK.len()].copy_from_slice(&STORED_MARK);
         Self::of(&random)
-    }
-
-    pub(super) fn is_for_settings(&self) -> bool {
-        self.id.0.starts_with(&format!("{:04x}", u16::from_be_bytes(STORED_MARK)))
     }
 
     /// Parses a token; `None` for anything else.

@@ -303,7 +303,9 @@ async fn delete(
             corrections::check_undo(&app, &caller, hidden).await?
         }
         Some(Content::Person(_)) => {
-            links = exchange_links(&app.peers, v1::SharedLinksRequest::default()).await.unwrap_or_default()
+            links = exchange_links(&app.peers, &app.access, v1::SharedLinksRequest::default())
+                .await
+                .unwrap_or_default()
         }
         _ => {}
     }
@@ -316,6 +318,7 @@ async fn delete(
         for link in links.into_iter().filter(|link| owner::person_id(&link.maker) == Some(&id)) {
             _ = exchange_links(
                 &app.peers,
+                &app.access,
                 v1::SharedLinksRequest { site: link.site, add: None, delete: Some(link.id) },
             )
             .await;

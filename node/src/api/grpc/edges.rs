@@ -16,8 +16,8 @@ use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
 use tidemark_model::data::web::visitor::edge_id;
 use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
-use tidemark_server::access::Caller;
-use tidemark_server::access::token::Scope;
+use tidemark_server::access::token::{Scope, TokenId};
+use tidemark_server::access::{Access, Caller};
 use tidemark_server::net::link::Link;
 use tidemark_server::net::maybe_tls_stream::PeerInfo;
 use tonic::{Request, Response, Status};
@@ -28,20 +28,22 @@ const MAX_TEXT_BYTES: usize = 256;
 pub(crate) struct EdgeService {
     node: Arc<Inner>,
     roster: Arc<Mutex<Roster>>,
+    access: Access,
 }
 
 impl Services {
-    pub(crate) fn edges(&self) -> EdgeService {
+    pub(crate) fn edges(&self, access: Access) -> EdgeService {
         let node = Arc::clone(&self.0);
         let roster = Arc::new(Mutex::new(Roster::new(node.clock.now())));
-        let aging = EdgeService { node: Arc::clone(&node), roster: Arc::clone(&roster) };
+        let aging =
+            EdgeService { node: Arc::clone(&node), roster: Arc::clone(&roster), access: access.clone() };
         tokio::spawn(node.shutdown.clone().run_until_cancelled_owned(async move {
             loop {
                 tokio::time::sleep(FORGET_EVERY).await;
                 aging.forget_old();
             }
         }));
-        EdgeService { node, roster }
+        EdgeService { node, roster, access }
     }
 }
 
@@ -132,7 +134,10 @@ impl v1::edges_server::Edges for EdgeService {
         let caller = Caller::of(request.extensions());
         let connected = request.extensions().get::<PeerInfo>().map(|peer| peer.address.ip());
         let mut request = request.into_inner();
-        let texts = request.contact.iter().map(|contact| contact.address.len() + contact.path.len());
+        let texts = request
+            .contact
+            .iter()
+            .map(|contact| contact.address.len() + contact.path.len() + contact.token.len());
         if request.secret.len() + texts.sum::<usize>() > MAX_TEXT_BYTES {
             return Err(Status::invalid_argument(format!(
                 "secret and contact have over {MAX_TEXT_BYTES} bytes"
@@ -148,6 +153,11 @@ impl v1::edges_server::Edges for EdgeService {
         {
             contact.address = address;
         }
+        if let (Some(contact), Caller::Token(grant)) = (&mut request.contact, &caller) {
+            contact.token = grant.id.to_string();
+        }
+        let mut ended_tokens = std::mem::take(&mut request.other_tokens);
+        ended_tokens.retain(|id| TokenId::parse(id).is_some_and(|id| self.access.has_ended(&id)));
         let evictions = std::mem::take(&mut request.evictions);
         let reply = match self.keeper().filter(|_| !request.is_forwarded) {
             Some(mut keeper) => keeper.check_in(v1::CheckInRequest { is_forwarded: true, ..request }).await?,
@@ -156,7 +166,7 @@ impl v1::edges_server::Edges for EdgeService {
         // After a failure, the edge reports them again.
         self.node.metrics.evictions_at_edges.add(evictions.into());
         let nodes = self.node.view.borrow().nodes().map(|node| node.address.clone()).collect();
-        Ok(Response::new(v1::CheckInReply { nodes, ..reply.into_inner() }))
+        Ok(Response::new(v1::CheckInReply { nodes, ended_tokens, ..reply.into_inner() }))
     }
 
     async fn relay(

@@ -118,10 +118,14 @@ impl NewRecord for NewLink {
         let mut revoked = None;
         if let Some(id) = &delete {
             // Deleting an unknown id succeeds, too.
-            revoked =
-                exchange_links(&app.peers, listing.clone()).await?.into_iter().find(|link| link.id == *id);
+            revoked = exchange_links(&app.peers, &app.access, listing.clone())
+                .await?
+                .into_iter()
+                .find(|link| link.id == *id);
         }
-        let links = exchange_links(&app.peers, v1::SharedLinksRequest { add, delete, ..listing }).await?;
+        let links =
+            exchange_links(&app.peers, &app.access, v1::SharedLinksRequest { add, delete, ..listing })
+                .await?;
         if let Some(link) = revoked {
             tracing::info!(site = link.site, id = link.id, by, "revoked a shared link");
         }
