@@ -65,6 +65,11 @@ impl AlertStatus {
         }
     }
 
+    /// Replaces the incidents that have not ended.
+    pub(crate) fn set_lasting(&mut self, lasting: Vec<Incident>) {
+        self.lasting = lasting;
+    }
+
     pub(crate) fn incidents(&self) -> impl Iterator<Item = &Incident> {
         self.lasting.iter().chain(&self.ended)
     }

@@ -2,8 +2,10 @@
 
 use crate::config::AlertConfig;
 use crate::delivery::incidents::IncidentSender;
+use crate::delivery::message::AlertMessage;
 use crate::delivery::{Delivery, message};
 use crate::detection::detector::Detector;
+use crate::detection::incident::Incident;
 use crate::detection::outbox::Outbox;
 use crate::reading::views::{ReadError, ViewsReader};
 use crate::reading::why;
@@ -14,12 +16,15 @@ use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::corrections::Corrections;
+use tidemark_proto::v1;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// Time for which usual views are valid.
 const USUAL_INTERVAL: Duration = Duration::from_secs(900);
 /// Time after which a failed query for usual views is repeated.
 const RETRY: Duration = Duration::from_secs(60);
+/// Checks in a row that must find no other sender. A member that has just started may not know the others yet, and one reply may be slow.
+const CHECKS_BEFORE_DUTY: u32 = 2;
 
 pub(crate) struct AlertTask {
     alert: AlertConfig,
@@ -31,7 +36,10 @@ pub(crate) struct AlertTask {
     outbox: Outbox,
     summary: SummarySchedule,
     deliveries: Vec<Delivery>,
-    incidents: IncidentSender,
+    /// `None` while another member is on duty.
+    sender: Option<IncidentSender>,
+    /// Number of the latest checks that have found no other sender.
+    checks_on_duty: u32,
 }
 
 /// Dimension whose values are compared with their usual views.
@@ -59,7 +67,8 @@ impl AlertTask {
             outbox: Outbox::new(alert.quiet, queries.calendar(&alert.site)),
             alert: alert.clone(),
             corrections: Corrections::default(),
-            incidents: IncidentSender::new(queries.clone(), alert, deliveries.clone()),
+            sender: None,
+            checks_on_duty: 0,
             queries,
             summary,
             deliveries,
@@ -80,35 +89,11 @@ impl AlertTask {
             if settings.is_removed(&self.alert.site) {
                 continue;
             }
-            let calendar = self.queries.calendar(&self.alert.site);
-            self.outbox.calendar = calendar.clone();
-            let before = std::mem::replace(&mut self.corrections, settings.corrections(&self.alert.site));
-            if !self.watched.is_empty() {
-                self.incidents.follow_duty().await;
-            }
+            self.outbox.calendar = self.queries.calendar(&self.alert.site);
             let now = self.queries.now();
-            for (at, watched) in self.watched.iter_mut().enumerate() {
-                if before != self.corrections {
-                    watched.usual_due = now;
-                }
-                let outcome = watched.read(now).await;
-                watched.log(&self.alert.name, outcome.err());
-                self.status.lock().watched[at].1 =
-                    (!watched.is_failing).then(|| watched.detector.readiness());
-                for incident in watched.detector.judge() {
-                    self.status.lock().record(incident.clone());
-                    if self.incidents.is_news(&incident) {
-                        self.outbox.push(incident);
-                    }
-                }
-            }
-            if let Some(report) = self.outbox.due(now) {
-                tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
-                let corrections =
-                    BTreeSet::from_iter(self.watched.iter().flat_map(|watched| watched.reader.corrections()));
-                let reasons = why::for_incidents(&self.queries, &self.alert.site, &report.incidents).await;
-                let message = message::of_incidents(&self.alert, &calendar, &report, &reasons, now);
-                self.incidents.send(message.with_corrections(&corrections), &report.incidents).await;
+            if !self.watched.is_empty() {
+                let changes = self.judge(settings.corrections(&self.alert.site), now).await;
+                self.report(changes, now).await;
             }
             if !self.outbox.is_quiet(now)
                 && self.summary.is_time(&self.queries, &self.alert)
@@ -117,6 +102,87 @@ impl AlertTask {
                 self.summary.send(&self.queries, &self.alert, self.deliveries.clone()).await;
             }
         }
+    }
+
+    /// Reads the views, and returns the incidents that have begun or ended.
+    async fn judge(&mut self, corrections: Corrections, now: EventTime) -> Vec<Incident> {
+        let before = std::mem::replace(&mut self.corrections, corrections);
+        let mut changes = Vec::new();
+        for (at, watched) in self.watched.iter_mut().enumerate() {
+            if before != self.corrections {
+                watched.usual_due = now;
+            }
+            let outcome = watched.read(now).await;
+            watched.log(&self.alert.name, outcome.err());
+            let mut status = self.status.lock();
+            status.watched[at].1 = (!watched.is_failing).then(|| watched.detector.readiness());
+            for incident in watched.detector.judge() {
+                status.record(incident.clone());
+                changes.push(incident);
+            }
+        }
+        changes
+    }
+
+    /// Sends what is due and stores the rest, if this member is on duty.
+    async fn report(&mut self, mut changes: Vec<Incident>, now: EventTime) {
+        let is_on_duty = self.queries.is_on_duty(&self.alert.name).await;
+        self.checks_on_duty = if is_on_duty { self.checks_on_duty.saturating_add(1) } else { 0 };
+        if self.checks_on_duty < CHECKS_BEFORE_DUTY {
+            self.sender = None;
+        } else if self.sender.is_none() {
+            changes = self.take_over(now).await;
+        }
+        if self.sender.is_none() {
+            return;
+        }
+        for incident in changes {
+            self.outbox.push(incident);
+        }
+        let message = self.due_message(now).await;
+        let mut state = v1::Deliveries::default();
+        self.outbox.save(&mut state);
+        for watched in &self.watched {
+            watched.detector.save(&mut state);
+        }
+        if let Some(sender) = &self.sender {
+            sender.update(state, message, now);
+        }
+    }
+
+    /// Continues from the stored state. Returns the incidents that the earlier sender has missed.
+    async fn take_over(&mut self, now: EventTime) -> Vec<Incident> {
+        // The name of an alert has no dot.
+        let record = format!("{}.{}", self.alert.name, self.alert.site);
+        let stored = match self.queries.deliveries(&record, None).await {
+            Ok(stored) => stored,
+            Err(error) => {
+                if self.checks_on_duty == CHECKS_BEFORE_DUTY {
+                    tracing::warn!(record, %error, "cannot read the state of an alert; its messages wait");
+                }
+                return Vec::new();
+            }
+        };
+        self.outbox.resume(&self.alert.site, &stored, now);
+        let mut missed = Vec::new();
+        let mut lasting = Vec::new();
+        for watched in &mut self.watched {
+            missed.extend(watched.detector.resume(&stored, now));
+            lasting.extend(watched.detector.lasting().cloned());
+        }
+        self.status.lock().set_lasting(lasting);
+        self.sender = Some(IncidentSender::start(&self.queries, record, &self.deliveries, stored));
+        missed
+    }
+
+    async fn due_message(&mut self, now: EventTime) -> Option<AlertMessage> {
+        let report = self.outbox.due(now)?;
+        tracing::info!(alert = self.alert.name, incidents = report.incidents.len(), "alert");
+        let corrections =
+            BTreeSet::from_iter(self.watched.iter().flat_map(|watched| watched.reader.corrections()));
+        let reasons = why::for_incidents(&self.queries, &self.alert.site, &report.incidents).await;
+        let message = message::of_incidents(&self.alert, &self.outbox.calendar, &report, &reasons, now);
+        Some(message.with_corrections(&corrections))
     }
 }
 

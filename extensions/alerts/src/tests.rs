@@ -2,13 +2,14 @@
 
 use crate::config::{AlertConfig, Destination, EmailDestination, Secret};
 use crate::delivery::message::{self, AlertMessage};
-use crate::delivery::{Connections, Delivery, DeliveryQueue};
+use crate::delivery::{Connections, Delivery};
 use crate::detection::incident::{Direction, Incident, IncidentId};
 use crate::detection::outbox::IncidentReport;
 use crate::metrics::AlertMetrics;
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
+use futures::future::ready;
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -20,8 +21,7 @@ use tidemark_proto::v1;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, timeout};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -73,13 +73,17 @@ fn message_of(incidents: Vec<Incident>) -> AlertMessage {
     message::of_incidents(&alert(), &Calendar::default(), &report, &[], now)
 }
 
-fn queues(destination: &Destination) -> (Vec<DeliveryQueue>, Registry) {
+/// Gives each receiver of a destination these messages, and returns the metrics.
+async fn deliver(destination: Destination, messages: &[AlertMessage]) -> Registry {
     let mut registry = Registry::default();
     let metrics = AlertMetrics::new(&mut registry);
-    let alert = AlertConfig { destinations: vec![destination.clone()], ..alert() };
-    let deliveries = Delivery::for_alert(&alert, &Connections::default(), &metrics).unwrap();
-    let start = |delivery| DeliveryQueue::start(delivery, |_| {}, &CancellationToken::new());
-    (deliveries.into_iter().map(start).collect(), registry)
+    let alert = AlertConfig { destinations: vec![destination], ..alert() };
+    for delivery in Delivery::for_alert(&alert, &Connections::default(), &metrics).unwrap() {
+        for message in messages {
+            _ = delivery.deliver(message, |_| ready(())).await;
+        }
+    }
+    registry
 }
 
 type Requests = mpsc::UnboundedReceiver<(String, Value)>;
@@ -104,29 +108,33 @@ async fn next<T>(received: &mut mpsc::UnboundedReceiver<T>) -> T {
     timeout(WAIT_TIMEOUT, received.recv()).await.expect("in time").expect("the server runs")
 }
 
-/// Waits until the metric of messages has these values.
-async fn until_counted(registry: &Registry, delivered: u64, undelivered: u64) {
-    let expected = [("delivered", delivered), ("undelivered", undelivered)]
-        .map(|(outcome, count)| format!("tidemark_alert_messages_total{{outcome=\"{outcome}\"}} {count}\n"));
-    let is_counted = async {
-        loop {
-            let mut text = String::new();
-            prometheus_client::encoding::text::encode(&mut text, registry).unwrap();
-            if expected.iter().all(|line| text.contains(line)) {
-                return;
-            }
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(WAIT_TIMEOUT, is_counted).await.expect("the messages are counted");
+fn assert_counted(registry: &Registry, delivered: u64, undelivered: u64) {
+    let mut text = String::new();
+    prometheus_client::encoding::text::encode(&mut text, registry).unwrap();
+    for (outcome, count) in [("delivered", delivered), ("undelivered", undelivered)] {
+        assert!(
+            text.contains(&format!("tidemark_alert_messages_total{{outcome=\"{outcome}\"}} {count}\n")),
+            "{text}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_webhook_that_is_away_is_tried_for_a_day() {
+    // This receiver never replies.
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = Secret(format!("http://{}/", silent.local_addr().unwrap()));
+    let start = Instant::now();
+    let registry = deliver(Destination::Webhook(url), &[message_of(vec![incident("/a", None)])]).await;
+    assert_eq!(start.elapsed().as_secs() / 3_600, 24);
+    assert_counted(&registry, 0, 1);
 }
 
 #[tokio::test]
 async fn a_webhook_gets_a_message_in_json_again_if_it_is_unavailable() {
     let (url, mut requests) = web_server(StatusCode::SERVICE_UNAVAILABLE).await;
-    let (queues, registry) = queues(&Destination::Webhook(url));
     let message = message_of(vec![incident("/news/a", None)]);
-    queues[0].push(Arc::new(message.clone()));
+    let registry = deliver(Destination::Webhook(url), std::slice::from_ref(&message)).await;
     let first = next(&mut requests).await;
     let second = next(&mut requests).await;
     assert_eq!(first, second);
@@ -141,23 +149,23 @@ async fn a_webhook_gets_a_message_in_json_again_if_it_is_unavailable() {
         "leftOut": 0,
     });
     assert_eq!(first.1, expected);
-    until_counted(&registry, 1, 0).await;
+    assert_counted(&registry, 1, 0);
 }
 
 #[tokio::test]
 async fn slack_gets_text_without_markup_and_a_refused_message_is_not_repeated() {
     let (url, mut requests) = web_server(StatusCode::NOT_FOUND).await;
-    let (queues, registry) = queues(&Destination::Slack(url));
-    queues[0].push(Arc::new(message_of(vec![incident("/refused", None)])));
     let until = EventTime::parse_rfc3339("2026-12-22T13:05:00Z").ok();
-    queues[0].push(Arc::new(message_of(vec![incident("/<!channel>\n", until)])));
+    let messages =
+        [incident("/refused", None), incident("/<!channel>\n", until)].map(|one| message_of(vec![one]));
+    let registry = deliver(Destination::Slack(url), &messages).await;
     assert!(next(&mut requests).await.1.to_string().contains("/refused"));
     let expected = json!({
         "text": "example.com: views are as usual again\n/&lt;!channel&gt; : as usual again since 13:05",
         "mrkdwn": false, "unfurl_links": false, "unfurl_media": false,
     });
     assert_eq!(next(&mut requests).await.1, expected);
-    until_counted(&registry, 1, 1).await;
+    assert_counted(&registry, 1, 1);
 }
 
 /// Starts a mail server that does not know the mailbox `gone@example.com`. Returns its URL, and the commands and text of each connection.
@@ -204,11 +212,8 @@ async fn a_refused_mailbox_keeps_a_mail_from_no_other() {
     let (smtp, mut mails) = mail_server().await;
     let to = ["gone", "one", "two"].map(|name| format!("{name}@example.com")).to_vec();
     let email = EmailDestination { smtp, from: "Tidemark <tidemark@example.com>".to_owned(), to };
-    let (queues, registry) = queues(&Destination::Email(email));
-    let message = Arc::new(message_of(vec![incident("/a\r\nBcc: x@example.com", None)]));
-    for queue in &queues {
-        queue.push(Arc::clone(&message));
-    }
+    let message = message_of(vec![incident("/a\r\nBcc: x@example.com", None)]);
+    let registry = deliver(Destination::Email(email), std::slice::from_ref(&message)).await;
     let mut received = [next(&mut mails).await, next(&mut mails).await, next(&mut mails).await];
     received.sort_by_key(|mail| mail.find("RCPT TO:").map(|at| mail[at..].to_owned()));
     assert!(!received[0].contains("DATA"), "{}", received[0]);
@@ -226,7 +231,7 @@ async fn a_refused_mailbox_keeps_a_mail_from_no_other() {
         }
         assert_eq!(mail.matches("RCPT TO:").count(), 1, "{mail}");
     }
-    until_counted(&registry, 2, 1).await;
+    assert_counted(&registry, 2, 1);
 }
 
 #[tokio::test]
@@ -237,8 +242,7 @@ async fn a_mail_has_only_full_domain_names_in_ascii() {
         from: "stats@example.com".to_owned(),
         to: vec!["dora@müller.de".to_owned()],
     };
-    let (queues, _) = queues(&Destination::Email(email));
-    queues[0].push(Arc::new(message_of(vec![incident("/a", None)])));
+    deliver(Destination::Email(email), &[message_of(vec![incident("/a", None)])]).await;
     let mail = next(&mut mails).await;
     assert!(
         mail.starts_with("EHLO example.com\n") && mail.contains("RCPT TO:<dora@xn--mller-kva.de>"),

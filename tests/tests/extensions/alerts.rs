@@ -1,7 +1,6 @@
 //! Alerts of a whole cluster: real events cause a real message.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "tests")]
 
-use super::duties::CapturedApi;
 use super::mcp::McpProcess;
 use axum::Router;
 use axum::routing::post;
@@ -10,12 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tidemark_alerts::detection::summary::SummaryInterval;
 use tidemark_alerts::{AlertConfig, Alerts, Destination, MailServer, Secret};
-use tidemark_coordinator::Extension as _;
 use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_model::owner::Content;
 use tidemark_proto::v1;
-use tidemark_tests::WAIT_TIMEOUT;
-use tidemark_tests::churn::members::until;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
 use tidemark_tests::clusters::processes::run;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE, advance, noon, quick};
@@ -23,12 +19,11 @@ use tidemark_tests::traffic::owner_records::hide;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio_util::sync::CancellationToken;
 
-const SITE: &str = "example.com";
+pub(super) const SITE: &str = "example.com";
 
 /// Starts a server for webhooks. Returns its URL and the messages.
-async fn receiver() -> (String, mpsc::UnboundedReceiver<Value>) {
+pub(super) async fn receiver() -> (String, mpsc::UnboundedReceiver<Value>) {
     let (sender, messages) = mpsc::unbounded_channel();
     let accept = move |body: String| async move {
         sender.send(serde_json::from_str(&body).unwrap()).unwrap();
@@ -40,11 +35,11 @@ async fn receiver() -> (String, mpsc::UnboundedReceiver<Value>) {
 }
 
 /// Returns views of a page, all at the same time, each by another reader.
-fn views(url: &str, count: usize, time: EventTime) -> Vec<Value> {
+pub(super) fn views(url: &str, count: usize, time: EventTime) -> Vec<Value> {
     (0..count).map(|reader| json!({ "site": SITE, "url": url, "time": time.to_string(), "visitor": format!("{url} {reader}") })).collect()
 }
 
-async fn post_all(cluster: &Cluster, events: Vec<Value>) {
+pub(super) async fn post_all(cluster: &Cluster, events: Vec<Value>) {
     let count = events.len();
     let (status, reply) = cluster.http.post("/v1/events", Value::Array(events).to_string()).await;
     assert_eq!((status, &reply["accepted"]), (200, &json!(count)), "{reply}");
@@ -113,79 +108,6 @@ async fn a_page_with_far_more_views_than_usual_causes_a_message_within_30_second
     assert_eq!(result["structuredContent"]["incidents"][0]["id"], incident["id"], "{result}");
     assert!(result["content"][0]["text"].as_str().unwrap().contains("UNUSUAL VIEWS"), "{result}");
     assert!(!result.to_string().contains(&url), "the webhook is a secret: {result}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restart_neither_loses_a_waiting_message_nor_reports_its_incident_again() {
-    let clock = noon();
-    let captured = Arc::new(CapturedApi::default());
-    let cluster = Cluster::start(1, 2, clock.clone(), |node, coordinator| {
-        quick(node, coordinator);
-        node.times.accept_late = 30 * DAY;
-        coordinator.extensions = vec![Arc::clone(&captured) as _];
-        coordinator.ingest_timeout = Duration::from_secs(60);
-    })
-    .await;
-    let days = (1..=7).chain([14, 21, 22]).map(|day| clock.now().minus(day * DAY));
-    let usual = days.flat_map(|day| [day, day.plus(60 * MINUTE)]);
-    post_all(
-        &cluster,
-        usual.flat_map(|time| [views("/a", 60, time), views("/b", 60, time)].concat()).collect(),
-    )
-    .await;
-    cluster.until_committed().await;
-    let api = captured.0.get().unwrap();
-    let start = |url: String| {
-        let alert = AlertConfig {
-            name: "editors".to_owned(),
-            site: SITE.to_owned(),
-            watch: vec!["url".to_owned()],
-            destinations: vec![Destination::Webhook(Secret(url))],
-            quiet: None,
-            summary: None,
-            dashboard: None,
-        };
-        let stop = CancellationToken::new();
-        let alerts = Alerts { configs: vec![alert], interval: Duration::from_millis(30), mail_server: None };
-        drop(alerts.start(api, &stop).unwrap());
-        stop.drop_guard()
-    };
-    let surge = async |pages: &[&str]| {
-        advance(&clock, MINUTE);
-        post_all(&cluster, pages.iter().flat_map(|page| views(page, 100, clock.now())).collect()).await;
-    };
-
-    // This receiver accepts connections, and never replies.
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let first = start(format!("http://{}/", silent.local_addr().unwrap()));
-    until("the waiting message", WAIT_TIMEOUT, || async {
-        surge(&["/a"]).await;
-        let stored = api.deliveries("editors.incidents", None).await.unwrap();
-        stored.unsent.is_empty().then(|| format!("{stored:?}"))
-    })
-    .await;
-    drop(first);
-    let waiting = api.deliveries("editors.incidents", None).await.unwrap().unsent.remove(0);
-    // In another hour, the same incident has another id.
-    for _ in 0..60 {
-        surge(&["/a"]).await;
-    }
-
-    let (url, mut messages) = receiver().await;
-    let _second = start(url);
-    assert_eq!(tokio::time::timeout(WAIT_TIMEOUT, messages.recv()).await.unwrap().unwrap()["id"], waiting.id);
-    let mut subjects = Vec::new();
-    while !subjects.contains(&json!("/b")) {
-        assert!(clock.now() < noon().now().plus(240 * MINUTE), "{subjects:?}");
-        surge(&["/a", "/b"]).await;
-        if let Ok(message) = tokio::time::timeout(Duration::from_millis(300), messages.recv()).await {
-            let message = message.unwrap();
-            subjects.extend(
-                message["incidents"].as_array().unwrap().iter().map(|incident| incident["subject"].clone()),
-            );
-        }
-    }
-    assert_eq!(subjects, ["/b"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,5 +1,6 @@
 //! Extensions with a whole cluster behind them.
 
+mod alert_restarts;
 mod alerts;
 mod compare;
 mod destinations;

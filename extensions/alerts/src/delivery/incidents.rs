@@ -1,227 +1,158 @@
 //! Sends each message about incidents once to each receiver, across restarts and changes of the member that is on duty.
 //!
-//! The store has the messages that some receivers lack, and the reported incidents that have not ended. The next member on duty sends these
-//! messages, and does not report these incidents again when its own detector finds them.
+//! The store has the whole state of the alert: the incidents that last, those that wait for a message, and the messages that some receivers
+//! lack. A member that comes on duty reads that state before it sends anything. From then on, messages do not wait for the store.
 
 use super::message::AlertMessage;
-use super::{Delivery, DeliveryQueue, MAX_WAITING, STORE_AGAIN_AFTER};
-use crate::config::AlertConfig;
-use crate::detection::incident::{Incident, IncidentId};
-use std::sync::Arc;
-use std::time::Duration;
+use super::{Delivery, GIVE_UP_AFTER, STORE_AGAIN_AFTER};
+use crate::metrics::UNDELIVERED;
+use futures::future::{join, join_all, ready};
+use prost::Message as _;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
 use tidemark_proto::v1;
 use tokio::sync::watch;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
-const CHECK_DUTY_EVERY: Duration = Duration::from_mins(1);
-/// Age from which a message is no longer worth sending: that of the last attempt for a mail.
-const MAX_AGE: Duration = Duration::from_hours(24);
-/// Time in which a new detector finds an incident that still lasts. The others have ended during the stop.
-const FOUND_AGAIN_WITHIN: Duration = Duration::from_mins(30);
-/// As many as a queue has, with the one in flight and a new one.
-const MAX_UNSENT: usize = MAX_WAITING + 2;
-/// The stored state must fit into one gRPC message.
-const MAX_JSON_BYTES: usize = 1 << 20;
-const MAX_OPEN: usize = 10_000;
-
-pub(crate) struct IncidentSender {
-    api: CoordinatorApi,
-    alert: String,
-    site: String,
-    deliveries: Vec<Delivery>,
-    state: watch::Sender<v1::Deliveries>,
-    /// `None` while another member is on duty.
-    duty: Option<Duty>,
-    next_check: EventTime,
-    /// Open incidents that an earlier sender has reported, and the time until which this detector may find them.
-    inherited: Vec<u64>,
-    inherited_until: EventTime,
-}
+/// The messages of a day, which are at most 240, have about 0.3 MB. Beyond this limit, the oldest ones are dropped.
+const MAX_UNSENT_BYTES: usize = 4 << 20;
 
 /// Tasks of the member on duty. Dropping it ends them.
-struct Duty {
-    /// With the names of their receivers.
-    queues: Vec<(String, DeliveryQueue)>,
-    /// False until the stored state is read. Writing earlier would replace it.
-    is_storing: bool,
-    stop: CancellationToken,
-}
-
-impl Drop for Duty {
-    fn drop(&mut self) {
-        self.stop.cancel();
-    }
+pub(crate) struct IncidentSender {
+    deliveries: Vec<Delivery>,
+    state: watch::Sender<v1::Deliveries>,
+    _stop: DropGuard,
 }
 
 impl IncidentSender {
-    pub(crate) fn new(api: CoordinatorApi, alert: &AlertConfig, deliveries: Vec<Delivery>) -> Self {
-        Self {
-            api,
-            alert: alert.name.clone(),
-            site: alert.site.clone(),
-            deliveries,
-            state: watch::Sender::default(),
-            duty: None,
-            next_check: EventTime::EPOCH,
-            inherited: Vec::new(),
-            inherited_until: EventTime::EPOCH,
-        }
-    }
-
-    /// Continues from the stored state when this member comes on duty.
-    pub(crate) async fn follow_duty(&mut self) {
-        let now = self.api.now();
-        if now < self.next_check {
-            return;
-        }
-        self.next_check = now.plus(CHECK_DUTY_EVERY);
-        if now >= self.inherited_until && !self.inherited.is_empty() {
-            let ended = std::mem::take(&mut self.inherited);
-            self.state.send_modify(|state| state.open_incidents.retain(|key| !ended.contains(key)));
-        }
-        self.check_duty().await;
-    }
-
-    async fn check_duty(&mut self) {
-        if !self.api.is_on_duty(&self.alert).await {
-            // The other member takes the waiting messages from the store.
-            self.duty = None;
-            self.state.send_modify(|state| state.unsent.clear());
-            return;
-        }
-        if self.duty.is_none() {
-            self.duty = Some(self.start_queues());
-        }
-        if self.duty.as_ref().is_some_and(|duty| !duty.is_storing)
-            && let Ok(stored) = self.api.deliveries(&self.record_name(), None).await
-        {
-            self.resume(stored, self.api.now());
-        }
-    }
-
-    fn start_queues(&self) -> Duty {
+    /// Sends the unsent messages of `stored`, and writes each change to the record with this name.
+    pub(crate) fn start(
+        api: &CoordinatorApi,
+        record: String,
+        deliveries: &[Delivery],
+        mut stored: v1::Deliveries,
+    ) -> Self {
+        drop_excess(&mut stored.unsent, deliveries, api.now());
+        let state = watch::Sender::new(stored);
+        let sending = deliveries.iter().map(|delivery| send_in_order(delivery.clone(), state.clone()));
+        let tasks = join(join_all(sending), keep_stored(api.clone(), record, state.subscribe()));
         let stop = CancellationToken::new();
-        let mut queues = Vec::new();
-        for delivery in &self.deliveries {
-            let (state, receiver) = (self.state.clone(), delivery.receiver.clone());
-            let on_done = move |message: &AlertMessage| settle(&state, &message.id, &receiver);
-            queues.push((delivery.receiver.clone(), DeliveryQueue::start(delivery.clone(), on_done, &stop)));
-        }
-        Duty { queues, is_storing: false, stop }
+        tokio::spawn(stop.clone().run_until_cancelled_owned(tasks));
+        Self { deliveries: deliveries.to_vec(), state, _stop: stop.drop_guard() }
     }
 
-    /// The name of an alert has no dot.
-    fn record_name(&self) -> String {
-        format!("{}.incidents", self.alert)
-    }
-
-    fn resume(&mut self, stored: v1::Deliveries, now: EventTime) {
-        self.state.send_modify(|state| {
-            self.inherited = stored.open_incidents;
-            self.inherited.retain(|key| !state.open_incidents.contains(key));
-            state.open_incidents.extend(&self.inherited);
-        });
-        self.inherited_until = now.plus(FOUND_AGAIN_WITHIN);
-        for unsent in stored.unsent {
-            let at = EventTime::from_unix_ms(unsent.at_ms);
-            if let Ok(json) = serde_json::from_str(&unsent.json)
-                && now.since(at) < MAX_AGE
-            {
-                let v1::UnsentMessage { id, title, lines, receivers, .. } = unsent;
-                let message = AlertMessage { id, at, title, lines, json, html: None, slack_blocks: None };
-                self.queue(message, |receiver| receivers.iter().any(|lacking| lacking == receiver));
-            }
-        }
-        let storing = keep_stored(self.api.clone(), self.record_name(), self.state.subscribe());
-        if let Some(duty) = &mut self.duty {
-            tokio::spawn(duty.stop.clone().run_until_cancelled_owned(storing));
-            duty.is_storing = true;
-        }
-    }
-
-    /// Returns false for the beginning of an incident that an earlier sender has reported.
-    pub(crate) fn is_news(&mut self, incident: &Incident) -> bool {
-        let key = self.key(incident);
-        let inherited = self.inherited.iter().position(|&inherited| inherited == key);
-        inherited.map(|at| self.inherited.swap_remove(at)).is_none() || incident.until.is_some()
-    }
-
-    /// Returns a number that stays the same, whenever a detector notices the incident.
-    fn key(&self, Incident { dimension, subject, direction, .. }: &Incident) -> u64 {
-        IncidentId::new(&self.site, dimension, subject, *direction, EventTime::EPOCH).0
-    }
-
-    /// Begins to send the message about these incidents, unless another member is on duty.
-    pub(crate) async fn send(&mut self, message: AlertMessage, incidents: &[Incident]) {
-        self.check_duty().await;
-        if self.duty.is_none() {
-            tracing::info!(alert = self.alert, "another member sends the message");
-        }
-        self.queue(message, |_| true);
-        self.state.send_modify(|state| {
-            // The incidents that last come first, and one of them may have the subject of one that has ended.
-            for incident in incidents.iter().rev() {
-                let key = self.key(incident);
-                state.open_incidents.retain(|&open| open != key);
-                if incident.until.is_none() && state.open_incidents.len() < MAX_OPEN {
-                    state.open_incidents.push(key);
-                }
-            }
-        });
-    }
-
-    fn queue(&self, message: AlertMessage, lacks: impl Fn(&str) -> bool) {
-        let queues = Vec::from_iter(
-            self.duty.iter().flat_map(|duty| &duty.queues).filter(|(receiver, _)| lacks(receiver)),
-        );
-        if queues.is_empty() || self.state.borrow().unsent.iter().any(|unsent| unsent.id == message.id) {
-            return;
-        }
-        self.state.send_modify(|state| {
-            state.unsent.push(v1::UnsentMessage {
-                id: message.id.clone(),
+    /// Replaces the incidents of the state, and adds the message about those that have stopped waiting. One write stores both.
+    pub(crate) fn update(&self, mut next: v1::Deliveries, message: Option<AlertMessage>, now: EventTime) {
+        self.state.send_if_modified(|state| {
+            next.unsent.clone_from(&state.unsent);
+            next.unsent.extend(message.map(|message| v1::UnsentMessage {
+                id: message.id,
                 at_ms: message.at.as_unix_ms(),
-                title: message.title.clone(),
-                lines: message.lines.clone(),
+                title: message.title,
+                lines: message.lines,
                 json: message.json.to_string(),
-                receivers: queues.iter().map(|(receiver, _)| receiver.clone()).collect(),
-            });
-            while state.unsent.len() > MAX_UNSENT
-                || state.unsent.iter().map(|unsent| unsent.json.len()).sum::<usize>() > MAX_JSON_BYTES
-            {
-                state.unsent.remove(0);
-            }
+                receivers: self.deliveries.iter().map(|delivery| delivery.receiver.clone()).collect(),
+            }));
+            drop_excess(&mut next.unsent, &self.deliveries, now);
+            std::mem::replace(state, next) != *state
         });
-        let message = Arc::new(message);
-        for (receiver, queue) in queues {
-            if !queue.push(Arc::clone(&message)) {
-                settle(&self.state, &message.id, receiver);
-            }
-        }
     }
 }
 
-/// Notes that a receiver gets no further attempt for a message.
-fn settle(state: &watch::Sender<v1::Deliveries>, id: &str, receiver: &str) {
-    state.send_modify(|state| {
-        for unsent in state.unsent.iter_mut().filter(|unsent| unsent.id == id) {
-            unsent.receivers.retain(|lacking| lacking != receiver);
+/// Drops the messages that are too old, or beyond the limit.
+fn drop_excess(unsent: &mut Vec<v1::UnsentMessage>, deliveries: &[Delivery], now: EventTime) {
+    let mut bytes: usize = unsent.iter().map(v1::UnsentMessage::encoded_len).sum();
+    while let Some(oldest) = unsent.first()
+        && (bytes > MAX_UNSENT_BYTES || now.since(EventTime::from_unix_ms(oldest.at_ms)) > GIVE_UP_AFTER)
+    {
+        for delivery in deliveries.iter().filter(|delivery| oldest.receivers.contains(&delivery.receiver)) {
+            let Delivery { alert, sender, metrics, .. } = delivery;
+            tracing::warn!(alert, to = %sender, id = oldest.id, "a message has waited too long: dropped");
+            metrics.alert_messages.with([UNDELIVERED]).inc();
         }
-        state.unsent.retain(|unsent| !unsent.receivers.is_empty());
-    });
+        bytes -= unsent.remove(0).encoded_len();
+    }
 }
 
-/// Stores the latest state after each change. Messages do not wait for the store.
-async fn keep_stored(api: CoordinatorApi, name: String, mut state: watch::Receiver<v1::Deliveries>) {
+/// Gives one receiver the messages that it lacks, oldest first.
+async fn send_in_order(delivery: Delivery, state: watch::Sender<v1::Deliveries>) {
+    let receiver = &delivery.receiver;
+    let mut changes = state.subscribe();
+    loop {
+        let next = first_for(&changes.borrow_and_update(), receiver).cloned();
+        let Some(v1::UnsentMessage { id, at_ms, title, lines, json, .. }) = next else {
+            _ = changes.changed().await;
+            continue;
+        };
+        let at = EventTime::from_unix_ms(at_ms);
+        let json = serde_json::from_str(&json).unwrap_or_default();
+        let message = AlertMessage { id, at, title, lines, json, html: None, slack_blocks: None };
+        // An incident that begins again within the hour has the same id.
+        let is_this = |unsent: &v1::UnsentMessage| unsent.id == message.id && unsent.at_ms == at_ms;
+        let is_dropped = |state: &v1::Deliveries| !state.unsent.iter().any(is_this);
+        tokio::select! {
+            biased;
+            _ = delivery.deliver(&message, |_| ready(())) => {}
+            _ = changes.wait_for(is_dropped) => {}
+        }
+        state.send_modify(|state| {
+            for unsent in state.unsent.iter_mut().filter(|unsent| is_this(unsent)) {
+                unsent.receivers.retain(|lacking| lacking != receiver);
+            }
+            state.unsent.retain(|unsent| !unsent.receivers.is_empty());
+        });
+    }
+}
+
+fn first_for<'a>(state: &'a v1::Deliveries, receiver: &String) -> Option<&'a v1::UnsentMessage> {
+    state.unsent.iter().find(|unsent| unsent.receivers.contains(receiver))
+}
+
+async fn keep_stored(api: CoordinatorApi, record: String, mut state: watch::Receiver<v1::Deliveries>) {
+    let mut is_failing = false;
     loop {
         let latest = state.borrow_and_update().clone();
-        if api.deliveries(&name, Some(latest)).await.is_err() {
+        let error = api.deliveries(&record, Some(latest)).await.err();
+        if let Some(error) = error.as_ref().filter(|_| !is_failing) {
+            tracing::warn!(record, %error, "cannot store the state of an alert; retrying later");
+        }
+        is_failing = error.is_some();
+        if is_failing {
             sleep(STORE_AGAIN_AFTER).await;
         } else if state.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    fn message(minute: u64, bytes: usize) -> v1::UnsentMessage {
+        let at_ms = EventTime::EPOCH.plus(Duration::from_mins(minute)).as_unix_ms();
+        v1::UnsentMessage { at_ms, json: " ".repeat(bytes), ..v1::UnsentMessage::default() }
+    }
+
+    #[test]
+    fn the_messages_of_a_whole_day_wait_and_older_ones_are_dropped() {
+        let mut unsent = Vec::from_iter((1..=242).map(|number| message(6 * number, 10_000)));
+        let now = EventTime::from_unix_ms(unsent[241].at_ms);
+        drop_excess(&mut unsent, &[], now);
+        assert_eq!((unsent.len(), &unsent[0]), (241, &message(12, 10_000)));
+    }
+
+    #[test]
+    fn one_byte_beyond_the_limit_drops_the_oldest_message() {
+        let oldest = message(1, 100);
+        let framing = message(2, MAX_UNSENT_BYTES).encoded_len() - MAX_UNSENT_BYTES;
+        let room = MAX_UNSENT_BYTES - oldest.encoded_len() - framing;
+        for (bytes, kept) in [(room, 2), (room + 1, 1)] {
+            let mut unsent = vec![oldest.clone(), message(2, bytes)];
+            drop_excess(&mut unsent, &[], EventTime::EPOCH);
+            assert_eq!((unsent.len(), unsent[kept - 1].json.len()), (kept, bytes));
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Delivery of messages.
 //!
-//! Messages to one destination keep their order. A mail is repeated for a day, and a request for some minutes. Then the message is dropped,
-//! logged and counted.
+//! Messages to one destination keep their order. A message is repeated for a day. Then it is dropped, logged and counted.
 
 pub(crate) mod email;
 pub(crate) mod incidents;
@@ -10,7 +9,7 @@ pub(crate) mod message;
 use crate::config::{AlertConfig, AlertError, Destination, Secret};
 use crate::metrics::{AlertMetrics, DELIVERED, UNDELIVERED};
 use email::EmailSender;
-use futures::future::{join_all, ready};
+use futures::future::join_all;
 use message::AlertMessage;
 use reqwest::redirect::Policy;
 use reqwest::{Client, StatusCode, Url};
@@ -19,30 +18,20 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_server::backoff::Backoff;
-use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep, timeout};
 
-/// Messages that wait for a destination. Further ones are dropped.
-const MAX_WAITING: usize = 32;
+/// Time after which a message gets no further attempt.
+const GIVE_UP_AFTER: Duration = Duration::from_hours(24);
+const BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), most: Duration::from_mins(5) };
 /// Interval of attempts to store deliveries.
 pub(crate) const STORE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Time limit of a request, and of a test.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The last attempt is about four minutes after the first.
-const OF_REQUESTS: Patience =
-    Patience { timeout: TIMEOUT, attempts: 9, longest_pause: Duration::from_mins(2) };
-/// The last attempt is about a day after the first. The time limit is that of RFC 5321: a sender that gives up sooner makes copies.
-const OF_MAILS: Patience =
-    Patience { timeout: Duration::from_mins(10), attempts: 300, longest_pause: Duration::from_mins(5) };
+/// Time limit of a mail, as in RFC 5321. A sender that gives up sooner makes copies.
+const MAIL_TIMEOUT: Duration = Duration::from_mins(10);
 /// Attempts at the same time for the mailboxes of a destination. Some mail servers accept only three connections of a sender.
 const MAX_CONNECTIONS: usize = 2;
-
-struct Patience {
-    timeout: Duration,
-    attempts: u32,
-    longest_pause: Duration,
-}
 
 /// Failed attempt. The text has no URL, because URLs of webhooks are secret.
 #[derive(Debug)]
@@ -62,44 +51,10 @@ impl Default for Connections {
     }
 }
 
-/// Queue of one destination, or of one mailbox.
-pub(crate) struct DeliveryQueue {
-    alert: String,
-    waiting: mpsc::Sender<Arc<AlertMessage>>,
-    metrics: AlertMetrics,
-}
-
 enum Sender {
     Webhook(Client, Url),
     Slack(Client, Url),
     Email(EmailSender),
-}
-
-impl DeliveryQueue {
-    /// Starts to deliver messages. That ends with `shutdown`, or when the queue is dropped. `on_done` gets each message after its last attempt.
-    pub(crate) fn start(
-        delivery: Delivery,
-        on_done: impl Fn(&AlertMessage) + Send + 'static,
-        shutdown: &CancellationToken,
-    ) -> Self {
-        let (waiting, mut messages) = mpsc::channel::<Arc<AlertMessage>>(MAX_WAITING);
-        let queue = Self { alert: delivery.alert.clone(), waiting, metrics: delivery.metrics.clone() };
-        tokio::spawn(shutdown.clone().run_until_cancelled_owned(async move {
-            while let Some(message) = messages.recv().await {
-                _ = delivery.deliver(&message, |_| ready(())).await;
-                on_done(&message);
-            }
-        }));
-        queue
-    }
-
-    /// Adds a message, without waiting for its delivery. Returns false if it is dropped.
-    pub(crate) fn push(&self, message: Arc<AlertMessage>) -> bool {
-        let Err(error) = self.waiting.try_send(message) else { return true };
-        tracing::warn!(alert = self.alert, %error, "dropped a message: too many wait for delivery");
-        self.metrics.alert_messages.with([UNDELIVERED]).inc();
-        false
-    }
 }
 
 /// Way to one receiver: a webhook, a channel or a mailbox.
@@ -135,23 +90,23 @@ impl Delivery {
         Ok(all)
     }
 
-    /// Repeats a message until the receiver has it, or the attempts are used up. `on_delay` gets the error of the first attempt if others follow.
+    /// Repeats a message until the receiver has it, or a day has passed. `on_delay` gets the error of the first attempt if others follow.
     pub(crate) async fn deliver<F: Future<Output = ()>>(
         &self,
         message: &AlertMessage,
         on_delay: impl Fn(String) -> F,
     ) -> Result<(), String> {
         let Self { alert, sender, connections: Connections(connections), metrics, .. } = self;
-        let patience = if matches!(**sender, Sender::Email(_)) { OF_MAILS } else { OF_REQUESTS };
-        let backoff = Backoff { first: Duration::from_secs(1), most: patience.longest_pause };
+        let limit = if matches!(**sender, Sender::Email(_)) { MAIL_TIMEOUT } else { TIMEOUT };
+        let deadline = Instant::now() + GIVE_UP_AFTER;
         let mut attempt = 1;
         loop {
-            match sender.attempt(message, connections, patience.timeout).await {
+            match sender.attempt(message, connections, limit).await {
                 Ok(()) => {
                     metrics.alert_messages.with([DELIVERED]).inc();
                     return Ok(());
                 }
-                Err(SendError { message: error, is_final }) if is_final || attempt == patience.attempts => {
+                Err(SendError { message: error, is_final }) if is_final || Instant::now() >= deadline => {
                     tracing::warn!(alert, to = %sender, id = message.id, error, "cannot deliver a message: dropped");
                     metrics.alert_messages.with([UNDELIVERED]).inc();
                     return Err(error);
@@ -162,7 +117,7 @@ impl Delivery {
                         on_delay(error).await;
                     }
                     // Few senders share a destination, and these take turns. So they need no jitter.
-                    sleep(backoff.delay(attempt, 1.0)).await;
+                    sleep(BACKOFF.delay(attempt, 1.0)).await;
                     attempt += 1;
                 }
             }

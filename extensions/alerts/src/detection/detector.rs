@@ -10,10 +10,11 @@
 
 use super::counts::{Sample, Samples, Window};
 use super::incident::{Direction, Incident, IncidentId};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::surges::{Counts, DAYS, Past, Usual, UsualRate, is_far_fewer, is_far_more};
+use tidemark_proto::v1;
 
 /// Window in which a large page is noticed soon. The long one notices smaller pages.
 const SHORT_WINDOW: Duration = Duration::from_secs(20);
@@ -27,6 +28,8 @@ const STALLED: f64 = 0.65;
 const MIN_VIEWS: u64 = 20;
 /// Time during which views must be as usual until an incident has ended. An incident that pauses is still one.
 const CALM: Duration = Duration::from_secs(1800);
+/// Precision with which the last unusual time of an incident is stored. Each step causes a write.
+const STORED_STEP_MS: i64 = 300_000;
 /// Most incidents at a time. Until one has ended, the detector is [`Readiness::Full`].
 pub const MAX_INCIDENTS: usize = 1_000;
 /// Most subjects to look up at a time.
@@ -41,11 +44,13 @@ pub struct Detector {
     dimension: String,
     samples: Samples,
     usual: Usual,
-    incidents: HashMap<(String, Direction), Ongoing>,
+    incidents: BTreeMap<(String, Direction), Ongoing>,
     /// Subjects whose views were as usual since the start.
     seen_as_usual: HashSet<String>,
     /// Last time at which events were probably delayed.
     stalled_at: Option<EventTime>,
+    /// Time at which it has taken over the incidents of another detector. Views before that are unknown.
+    resumed_at: EventTime,
 }
 
 /// Ability of a detector to judge.
@@ -76,9 +81,10 @@ impl Detector {
             dimension: dimension.to_owned(),
             samples: Samples::default(),
             usual: Usual::default(),
-            incidents: HashMap::new(),
+            incidents: BTreeMap::new(),
             seen_as_usual: HashSet::new(),
             stalled_at: None,
+            resumed_at: EventTime::EPOCH,
         }
     }
 
@@ -170,13 +176,46 @@ impl Detector {
         self.incidents.retain(|_, ongoing| {
             let has_ended = now.since(ongoing.unusual_at) >= CALM;
             if has_ended {
-                changes.push(Incident { until: Some(ongoing.unusual_at), ..ongoing.incident.clone() });
+                // After a long stop, the end is only known to be before the restart.
+                let is_unseen = self.resumed_at.since(ongoing.unusual_at) >= CALM;
+                let until = Some(if is_unseen { self.resumed_at } else { ongoing.unusual_at });
+                changes.push(Incident { until, ..ongoing.incident.clone() });
             }
             !has_ended
         });
         changes
             .sort_by(|one, other| other.views.cmp(&one.views).then_with(|| one.subject.cmp(&other.subject)));
         changes
+    }
+
+    /// Returns the incidents that have not ended.
+    pub(crate) fn lasting(&self) -> impl Iterator<Item = &Incident> {
+        self.incidents.values().map(|ongoing| &ongoing.incident)
+    }
+
+    /// Adds the incidents that have not ended to the state of the alert.
+    pub(crate) fn save(&self, state: &mut v1::Deliveries) {
+        for Ongoing { incident, unusual_at } in self.incidents.values() {
+            let until_ms = Some((unusual_at.as_unix_ms() / STORED_STEP_MS + 1) * STORED_STEP_MS);
+            state.lasting.push(v1::StoredIncident { until_ms, ..incident.to_stored() });
+        }
+    }
+
+    /// Continues the incidents of an earlier sender. Returns the incidents of this detector that the sender has missed.
+    pub(crate) fn resume(&mut self, state: &v1::Deliveries, now: EventTime) -> Vec<Incident> {
+        let mut own = std::mem::take(&mut self.incidents);
+        self.resumed_at = now;
+        for stored in state.lasting.iter().filter(|stored| stored.dimension == self.dimension) {
+            let mut incident = Incident::from_stored(&self.site, stored);
+            let key = (incident.subject.clone(), incident.direction);
+            let unusual_at = incident.until.take().max(own.remove(&key).map(|own| own.unusual_at));
+            self.incidents.insert(key, Ongoing { incident, unusual_at: unusual_at.unwrap_or(now).min(now) });
+        }
+        // The sender may have reported the end of an incident a little before this detector has seen it.
+        own.retain(|_, ongoing| now.since(ongoing.unusual_at) < CALM / 2);
+        let missed = own.values().map(|ongoing| ongoing.incident.clone()).collect();
+        self.incidents.append(&mut own);
+        missed
     }
 
     /// Returns whether the views of a subject with an incident are known, and not far fewer than usual. At night, and after days without views,
@@ -438,6 +477,62 @@ mod tests {
             }
         }
         assert_eq!(detector.readiness(), Readiness::Ready);
+    }
+
+    const SURGE: i64 = 1_000_000_200;
+
+    fn surging(at: i64) -> [(&'static str, u64); 2] {
+        [("/", 10), ("/a", if at < SURGE { 1 } else { 50 })]
+    }
+
+    /// Returns the incident that begins at [`SURGE`], and a new detector that has taken it over at this second.
+    fn resumed_at(second: i64) -> (Incident, Detector) {
+        let mut first = detector();
+        let begun = run(&mut first, SURGE - 300, 600, surging).remove(0);
+        let mut state = v1::Deliveries::default();
+        first.save(&mut state);
+        let mut second_detector = detector();
+        assert_eq!(second_detector.resume(&state, EventTime::from_unix_ms(second * 1000)), []);
+        (begun, second_detector)
+    }
+
+    #[test]
+    fn an_incident_that_outlasts_a_restart_has_no_second_beginning_and_one_end() {
+        let (begun, mut detector) = resumed_at(SURGE + 600);
+        let rate = |at| surging(if at < SURGE + 7_200 { at } else { 0 });
+        let [ended] = &run(&mut detector, SURGE + 600, 10_000, rate)[..] else { panic!() };
+        assert!(ended.id == begun.id && ended.until >= Some(begun.since.plus(HOUR)), "{ended:?}");
+    }
+
+    #[test]
+    fn an_incident_that_has_ended_during_a_stop_hides_no_later_one() {
+        let restart = SURGE + 6 * 3_600;
+        let (begun, mut detector) = resumed_at(restart);
+        let changes = run(&mut detector, restart, 900, |at| surging(if at < restart + 600 { 0 } else { at }));
+        let [ended, next] = &changes[..] else { panic!("{changes:?}") };
+        assert_eq!(*ended, Incident { until: Some(EventTime::from_unix_ms(restart * 1000)), ..begun });
+        assert!(next.id != ended.id && next.until.is_none());
+    }
+
+    #[test]
+    fn a_restart_in_the_calm_after_an_incident_does_not_move_its_end() {
+        let restart = SURGE + 1_800;
+        let (_, mut detector) = resumed_at(restart);
+        let [ended] = &run(&mut detector, restart, 1_800, |_| surging(0))[..] else { panic!() };
+        assert!(ended.until <= Some(EventTime::from_unix_ms((SURGE + 600) * 1000)), "{ended:?}");
+    }
+
+    #[test]
+    fn a_standby_reports_only_the_recent_incidents_that_the_sender_lacks() {
+        for (calm_seconds, missed) in [(60, 1), (1_700, 0)] {
+            let mut standby = detector();
+            run(&mut standby, SURGE - 300, 600 + calm_seconds, |at| {
+                surging(if at < SURGE + 300 { at } else { 0 })
+            });
+            assert_eq!(standby.lasting().count(), 1);
+            let now = EventTime::from_unix_ms((SURGE + 300 + calm_seconds) * 1000);
+            assert_eq!(standby.resume(&v1::Deliveries::default(), now).len(), missed);
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 use xxhash_rust::xxh3::Xxh3;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -71,6 +72,37 @@ pub struct Incident {
     pub since: EventTime,
     /// Time at which the views were as usual again. `None` while the incident lasts.
     pub until: Option<EventTime>,
+}
+
+impl Incident {
+    pub(crate) fn to_stored(&self) -> v1::StoredIncident {
+        v1::StoredIncident {
+            dimension: self.dimension.clone(),
+            subject: self.subject.clone(),
+            has_fewer: self.direction == Direction::Fewer,
+            views: self.views,
+            usual: self.usual,
+            length_ms: self.length.as_millis() as u64,
+            since_ms: self.since.as_unix_ms(),
+            until_ms: self.until.map(EventTime::as_unix_ms),
+        }
+    }
+
+    pub(crate) fn from_stored(site: &str, stored: &v1::StoredIncident) -> Self {
+        let direction = if stored.has_fewer { Direction::Fewer } else { Direction::More };
+        let since = EventTime::from_unix_ms(stored.since_ms);
+        Self {
+            id: IncidentId::new(site, &stored.dimension, &stored.subject, direction, since),
+            dimension: stored.dimension.clone(),
+            subject: stored.subject.clone(),
+            direction,
+            views: stored.views,
+            usual: stored.usual,
+            length: Duration::from_millis(stored.length_ms),
+            since,
+            until: stored.until_ms.map(EventTime::from_unix_ms),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! * The first incident after a calm time is sent at once.
-//! * No incident is lost: those that wait are in the next message, or counted in it.
+//! * No incident is lost: those that wait are in the next message, or counted in it. Only a stop of days ends them.
 
 use super::incident::{Incident, IncidentId};
 use super::quiet_hours::QuietHours;
@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::time::EventTime;
+use tidemark_proto::v1;
 use xxhash_rust::xxh3::Xxh3;
 
 /// Shortest time between two messages. Incidents that follow each other are joined.
@@ -19,6 +20,8 @@ const PER_HOUR: usize = 10;
 /// Time since the last message after which the ends of incidents are worth one of their own. Until then they wait for the next incident.
 const PAUSE_BEFORE_ENDS: Duration = Duration::from_secs(900);
 const HOUR: Duration = Duration::from_secs(3600);
+/// Age at which an incident that has waited during a stop is no news. It exceeds any quiet hours.
+const MAX_AGE: Duration = Duration::from_hours(48);
 /// Most incidents that wait. Further ones are only counted.
 const MAX_WAITING: usize = 1_000;
 
@@ -79,6 +82,22 @@ impl Outbox {
         } else {
             self.left_out += 1;
         }
+    }
+
+    /// Writes the waiting incidents into the state of the alert.
+    pub(crate) fn save(&self, state: &mut v1::Deliveries) {
+        state.waiting = self.waiting.values().map(Incident::to_stored).collect();
+        state.left_out = self.left_out;
+    }
+
+    /// Replaces the waiting incidents by those of an earlier sender.
+    pub(crate) fn resume(&mut self, site: &str, state: &v1::Deliveries, now: EventTime) {
+        let stored = state.waiting.iter().map(|stored| Incident::from_stored(site, stored));
+        self.waiting = stored
+            .filter(|incident| now.since(incident.until.unwrap_or(incident.since)) <= MAX_AGE)
+            .map(|incident| (incident.id, incident))
+            .collect();
+        self.left_out = if self.waiting.is_empty() { 0 } else { state.left_out };
     }
 
     /// Returns whether no message may be sent at this time of the day.
@@ -149,6 +168,19 @@ mod tests {
         let subjects: Vec<_> =
             outbox.due(start.plus(PAUSE)).unwrap().incidents.into_iter().map(|one| one.subject).collect();
         assert_eq!(subjects, ["/4", "/3", "/2"]);
+    }
+
+    #[test]
+    fn an_incident_that_has_waited_for_days_is_no_news() {
+        let start = at("2026-12-22T12:00:00Z");
+        let mut outbox = Outbox::new(None, Calendar::default());
+        outbox.push(incident(1, start));
+        let mut state = v1::Deliveries::default();
+        outbox.save(&mut state);
+        for (stop, is_sent) in [(MAX_AGE, true), (MAX_AGE + PAUSE, false)] {
+            outbox.resume("example.com", &state, start.plus(stop));
+            assert_eq!(outbox.due(start.plus(stop)).is_some(), is_sent);
+        }
     }
 
     #[test]
