@@ -62,7 +62,7 @@ fn about_dashboard(absent: &str) -> String {
     }
     let escaped = absent.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     format!(
-        "<p><strong>This program was built without its dashboard.</strong> To include it, install Node.js 20 or later with npm, \
+        "<p><strong>This program was built without its dashboard.</strong> To include it, install Node.js 26 or later with npm, \
          and build again: <code>cargo build --release</code>. Reason: {escaped}</p>"
     )
 }
