@@ -7,8 +7,8 @@
 # Builds are reproducible: base images have fixed versions, dependencies come from lock files, and the program contains neither paths nor
 # times of the build. With --build-arg SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)", BuildKit also makes identical layers. To mirror the
 # base images or to pin them by digest, override NODE, RUST and DEBIAN.
-ARG NODE=node:22.20.0-bookworm-slim
-ARG RUST=rust:1.95.0-slim-bookworm
+ARG NODE=node:26.15.1-bookworm-slim
+ARG RUST=rust:1.100.1-slim-bookworm
 ARG DEBIAN=debian:12.12-slim
 
 # Node.js builds the dashboard, which is embedded in the program.

@@ -1,9 +1,9 @@
 //! HTTP client of a coordinator, as users have it.
 
 use crate::clusters::secured::{self, SECURED};
-use crate::tls::install_provider;
 use serde_json::Value;
 use std::time::Duration;
+use tidemark_server::crypto::install_provider;
 use tokio::time::Instant;
 
 /// HTTP client for one member.

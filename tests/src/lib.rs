@@ -8,7 +8,6 @@ pub mod clusters;
 pub mod faults;
 pub mod http;
 pub mod machine;
-pub mod tls;
 pub mod traffic;
 
 use std::time::Duration;

@@ -212,8 +212,11 @@ impl<'a> Record<'a> {
 
     /// Returns the buckets. An invalid bucket is `None`.
     pub(crate) fn buckets(&self) -> impl Iterator<Item = Option<BucketStart>> + use<'a> {
-        let numbers = self.buckets.chunks_exact(4).map(|bytes| u32_at(bytes, 0));
-        numbers.map(|number| number.ok().and_then(BucketStart::from_unix_seconds))
+        self.buckets
+            .as_chunks()
+            .0
+            .iter()
+            .map(|&bytes| BucketStart::from_unix_seconds(u32::from_le_bytes(bytes)))
     }
 }
 

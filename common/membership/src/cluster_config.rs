@@ -75,7 +75,7 @@ impl ClusterConfig {
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         // Serializing into a vector cannot fail.
-        postcard::to_stdvec(&Wire::from(self.clone())).unwrap_or_default()
+        postcard::to_vec(&Wire::from(self.clone())).unwrap_or_default()
     }
 
     pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Self> {

@@ -6,6 +6,8 @@
 #[cfg(feature = "access")]
 pub mod access;
 pub mod backoff;
+#[cfg(feature = "crypto")]
+pub mod crypto;
 #[cfg(feature = "explain")]
 pub mod explain;
 #[cfg(feature = "net")]

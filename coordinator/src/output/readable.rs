@@ -25,7 +25,7 @@ pub fn readable_url(url: &str) -> Cow<'_, str> {
 
 /// Returns the visible character beyond ASCII whose escaped bytes are at the start of a text.
 fn escaped_letter(text: &str) -> Option<char> {
-    let escapes = text.as_bytes().chunks_exact(3).take(4);
+    let escapes = text.as_bytes().as_chunks::<3>().0.iter().take(4);
     let bytes = escapes.map_while(|escape| match escape {
         [b'%', digits @ ..] if digits.iter().all(u8::is_ascii_hexdigit) => {
             u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()

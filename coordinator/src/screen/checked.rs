@@ -77,7 +77,7 @@ impl ScreenService {
         refuse_moments(&plan.query)?;
         self.queries.authorize(&plan.query, caller)?;
         Ok(CheckedQuery {
-            settings_digest: Some(followed.digest(plan.query.site.name())).filter(|_| !query.uncorrected),
+            settings_digest: (!query.uncorrected).then(|| followed.digest(plan.query.site.name())),
             ..CheckedQuery::new(
                 plan,
                 references,

@@ -37,7 +37,8 @@ impl<'a> PassedPost<'a> {
         post: &ReceivedPost<'_>,
         owner: &Peer,
     ) -> Result<Self, ApiError> {
-        let encoded = postcard::to_extend(post, Vec::with_capacity(1 << 10)).map_err(refusal::unavailable)?;
+        let mut encoded = Vec::with_capacity(1 << 10);
+        postcard::to_extend(post, &mut encoded).map_err(refusal::unavailable)?;
         let memory = app.passing.reserve(&Owner::site(&site), encoded.capacity() as u64);
         let memory = memory.map_err(|_| {
             refusal::unavailable("too many posts wait for another edge: post again in a moment")

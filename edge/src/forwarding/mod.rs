@@ -103,8 +103,7 @@ impl Forwarder {
         }
         let folder = folder.join("forwarding");
         let spool = Arc::new(work::run(move || ForwardingSpool::open(&folder, entropy)).await?);
-        // Global to the process. reqwest takes the provider from there. If another part has set one, it is the same.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tidemark_server::crypto::install_provider();
         let http = reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)

@@ -139,7 +139,7 @@ pub(crate) fn seal(
     nonce: [u8; NONCE_BYTES],
     message: &impl Serialize,
 ) -> Option<Vec<u8>> {
-    let plain = postcard::to_stdvec(message).ok()?;
+    let plain = postcard::to_vec(message).ok()?;
     let cipher = XChaCha20Poly1305::new(&(*key).into());
     let mut sealed = cipher.encrypt(&XNonce::from(nonce), Payload { msg: &plain, aad: kind }).ok()?;
     sealed.extend(nonce);

@@ -80,7 +80,7 @@ impl Cookies {
         attributes: Attributes,
     ) -> Result<(), CookieError> {
         let nonce = random_bytes::<NONCE_BYTES>()?;
-        let plain = postcard::to_stdvec(content).map_err(|_| CookieError::TooLarge)?;
+        let plain = postcard::to_vec(content).map_err(|_| CookieError::TooLarge)?;
         let payload = Payload { msg: &plain, aad: name.as_bytes() };
         let sealed = self.cipher.encrypt(&XNonce::from(nonce), payload).map_err(|_| CookieError::TooLarge)?;
         let value = URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat());

@@ -480,7 +480,7 @@ async fn concurrent_writers_and_lost_replies_double_nothing() {
         world.faulty.set_hook(move |operation, path| {
             let is_log = operation == Operation::Create && path.contains("_delta_log");
             let left = |left: u32| left.checked_sub(1);
-            if is_log && faults.fetch_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
+            if is_log && faults.try_update(Ordering::SeqCst, Ordering::SeqCst, left).is_ok() {
                 action
             } else {
                 Action::AsSet

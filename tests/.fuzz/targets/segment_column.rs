@@ -14,7 +14,7 @@ const MAX_PAGES: usize = 16;
 /// Returns ascending ranges. The numbers are distances from the previous position.
 fn ranges(steps: &[u8]) -> Vec<Range<u32>> {
     let mut at = 0;
-    let pairs = steps.chunks_exact(2).map(|pair| {
+    let pairs = steps.as_chunks::<2>().0.iter().map(|pair| {
         let start = at + u32::from(pair[0]);
         at = start + u32::from(pair[1]) * u32::from(pair[1]) + 1;
         start..at

@@ -126,7 +126,7 @@ impl Secured {
 
     /// Returns an HTTP client that trusts the CA.
     pub fn http(&self) -> reqwest::Client {
-        crate::tls::install_provider();
+        tidemark_server::crypto::install_provider();
         let ca = reqwest::Certificate::from_pem(&std::fs::read(self.ca()).unwrap()).unwrap();
         reqwest::Client::builder().no_proxy().tls_certs_only([ca]).build().unwrap()
     }

@@ -58,8 +58,7 @@ impl TestEdge {
         clock: Arc<TestClock>,
         change: impl FnOnce(&mut EdgeConfig),
     ) -> Self {
-        // The program's S3 client makes reqwest require a TLS provider, although plain HTTP needs none. An installed one is kept.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tidemark_server::crypto::install_provider();
         let folder = tempfile::tempdir().unwrap();
         let sites = Sites::parse(["shop.example", "other.example=https://elsewhere.example"]).unwrap();
         let mut config =

@@ -111,7 +111,7 @@ async fn ask(address: &str, path: &str, traceparent: &str, body: String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_trace_spans_a_coordinator_and_two_nodes_with_the_right_parents() {
-    _ = rustls::crypto::ring::default_provider().install_default();
+    tidemark_server::crypto::install_provider();
     let (collector, seen) = collector().await;
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().to_str().unwrap();

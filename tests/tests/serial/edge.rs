@@ -104,11 +104,6 @@ async fn post_all(edge: &str, next: &Arc<AtomicU64>, stop: &Arc<AtomicU64>) -> (
     (taken, times)
 }
 
-fn install_tls() {
-    // The program's S3 client makes reqwest require a TLS provider, although plain HTTP needs none. An installed one is kept.
-    let _ = rustls::crypto::ring::default_provider().install_default();
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
     let _turn = crate::TURN.write().await;
@@ -176,7 +171,7 @@ async fn browsers_need_no_token_at_an_edge_with_tls_and_tokens() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is_killed() {
     let _turn = crate::TURN.write().await;
-    install_tls();
+    tidemark_server::crypto::install_provider();
     let world = TestWorld::new();
     let next = Arc::new(AtomicU64::new(0));
     let never = Arc::new(AtomicU64::new(u64::MAX));
@@ -222,7 +217,7 @@ async fn accepted_events_count_once_although_the_cluster_is_down_and_the_edge_is
 async fn the_edge_responds_quickly_with_and_without_its_cluster_and_loses_nothing_when_it_stops() {
     let _turn = crate::TURN.write().await;
     const EVENTS: u64 = 1_500;
-    install_tls();
+    tidemark_server::crypto::install_provider();
     let world = TestWorld::new();
     let node = world.start_node().await;
     // Syncs rarely, because a disk may stall for a second, which would hide the effect of the cluster.

@@ -205,7 +205,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_typical_identity_is_small_and_the_largest_fits_three_times_into_a_datagram() {
-        assert!(postcard::to_stdvec(&node("node-1", 1_700_000_000_000, ACTIVE)).unwrap().len() <= 48);
+        assert!(postcard::to_vec(&node("node-1", 1_700_000_000_000, ACTIVE)).unwrap().len() <= 48);
         let largest = Identity {
             id: NodeId::new("n".repeat(64)).unwrap(),
             zone: Some("z".repeat(64).parse().unwrap()),
@@ -214,9 +214,7 @@ pub(crate) mod tests {
             gossip: "[2001:db8:ffff:ffff:ffff:ffff:ffff:ffff]:65535".parse().unwrap(),
             ..node("a", u64::MAX / 2, ACTIVE)
         };
-        assert!(
-            postcard::to_stdvec(&largest).unwrap().len() * 3 + 16 < crate::wire::message::MAX_PACKET_BYTES
-        );
+        assert!(postcard::to_vec(&largest).unwrap().len() * 3 + 16 < crate::wire::message::MAX_PACKET_BYTES);
     }
 
     proptest! {
@@ -231,7 +229,7 @@ pub(crate) mod tests {
                 zone: zone.map(|zone| zone.parse().unwrap()), address, version, is_read_only,
                 gossip: SocketAddr::from(([1, 2, 3, 4], port)), ..node(&name, incarnation, phases[phase])
             };
-            let bytes = postcard::to_stdvec(&identity).unwrap();
+            let bytes = postcard::to_vec(&identity).unwrap();
             prop_assert_eq!(postcard::from_bytes::<Identity>(&bytes).unwrap(), identity);
         }
 

@@ -148,7 +148,7 @@ fn decode_config(body: &[u8], message: fn(PeerConfig) -> Message) -> Option<Mess
 
 fn bytes_of(wire: &impl Serialize) -> Vec<u8> {
     // Serializing into a vector cannot fail.
-    postcard::to_stdvec(wire).unwrap_or_default()
+    postcard::to_vec(wire).unwrap_or_default()
 }
 
 fn names(ids: &[NodeId]) -> Vec<&str> {

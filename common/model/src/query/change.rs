@@ -122,7 +122,7 @@ impl EncodedRows {
         {
             return None;
         }
-        let pairs = digests_then.chunks_exact(8).zip(self.digests(class_count)).enumerate();
+        let pairs = digests_then.as_chunks::<8>().0.iter().zip(self.digests(class_count)).enumerate();
         let differing = pairs.filter(|(_, (then, now))| **then != now.to_le_bytes());
         let classes = differing.map(|(class, _)| class as u32).collect();
         Some(self.replacing(&v1::Replaced { of: class_count, classes }))

@@ -69,7 +69,7 @@ mod tests {
         let fitting = fitting(1_024, of([1_000, 10_000]));
         let total: usize = fitting.iter().map(|&max| Limits::total_connections(max)).sum();
         assert!((700..=768).contains(&total), "{fitting:?}");
-        assert_eq!(fitting[1].get() / fitting[0].get(), 10);
+        assert_eq!(fitting[1].get() / fitting[0], 10);
     }
 
     #[test]

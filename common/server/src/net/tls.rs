@@ -251,7 +251,7 @@ fn roots(file: &Path, pem: &[u8]) -> Result<RootCertStore, TlsError> {
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(crate::crypto::provider())
 }
 
 type WantsCertificate = rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert>;

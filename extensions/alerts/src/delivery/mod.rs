@@ -193,8 +193,7 @@ impl Sender {
 }
 
 pub(crate) fn client() -> Result<Client, String> {
-    // Global to the process: reqwest takes rustls' provider from it. An error means that a provider is set already, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tidemark_server::crypto::install_provider();
     // A redirect could lead a message to another receiver.
     let client = Client::builder().redirect(Policy::none()).timeout(TIMEOUT).build();
     client.map_err(|error| format!("cannot prepare requests: {error}"))

@@ -33,8 +33,7 @@ pub(crate) fn build(client: ClientBuilder) -> Result<reqwest::Client, String> {
 /// # Errors
 /// If the certificates cannot be used.
 pub fn client_with(headers: HeaderMap, ca: Option<&[u8]>) -> Result<ClientBuilder, String> {
-    // Global to the process. reqwest takes the provider from there. If another part has set one, it is the same.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tidemark_server::crypto::install_provider();
     let mut client = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .default_headers(headers)

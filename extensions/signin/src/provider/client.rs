@@ -25,8 +25,7 @@ pub(super) struct ProviderClient(reqwest::Client);
 
 impl ProviderClient {
     pub(super) fn new() -> Result<Self, reqwest::Error> {
-        // Global to the process: reqwest takes rustls' provider from it. An error means that a provider is set already, which is fine.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        tidemark_server::crypto::install_provider();
         // A redirect could lead the client's secret to another receiver.
         reqwest::Client::builder()
             .redirect(reqwest::redirect::Policy::none())

@@ -83,7 +83,7 @@ async fn events_count_once_while_members_disagree_on_time_zones() {
                     jobs::expire(&context(&world, seed, zones), &short).await.unwrap();
                 }
                 1 => {
-                    let site = Some("site0.com").filter(|_| random.random_range(0..2) == 0);
+                    let site = (random.random_range(0..2) == 0).then_some("site0.com");
                     let from = bucket(all[1], 0);
                     let to = after(all[2]);
                     let schema = world.schema.clone();

@@ -4,7 +4,7 @@
 
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::MORE_PREFIX;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
 /// Stands between the items of a list: the unit separator of ASCII.
@@ -22,7 +22,7 @@ const NOT_IN_NAMES: &str = "\
     team the times today tribune und university writer zeitung";
 
 /// Distinct items of a list.
-pub type Items<'a> = SmallVec<[&'a str; 4]>;
+pub type Items<'a> = SmallVec<&'a str, 4>;
 
 /// Dimension whose values are lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -56,14 +56,14 @@ impl ListDimension {
 
     /// Returns the items of a value. An empty list has the empty text, which means "not set".
     pub fn split(self, text: &str) -> Items<'_> {
-        let Some(separator) = self.separator(text) else { return smallvec![text] };
+        let Some(separator) = self.separator(text) else { return SmallVec::from([text]) };
         let mut items = Items::new();
         for item in text.split(separator).map(str::trim) {
             if !item.is_empty() && !items.contains(&item) {
                 items.push(item);
             }
         }
-        if items.is_empty() { smallvec![""] } else { items }
+        if items.is_empty() { SmallVec::from([""]) } else { items }
     }
 
     /// Returns the rows in which a value counts.

@@ -361,7 +361,7 @@ impl Shard {
         if !placed.is_sorted_by_key(|&(bucket, _)| bucket) {
             placed.sort_by_key(|&(bucket, _)| bucket);
         }
-        let mut starts: SmallVec<[BucketStart; 4]> = rejections.iter().map(|&(bucket, ..)| bucket).collect();
+        let mut starts: SmallVec<BucketStart, 4> = rejections.iter().map(|&(bucket, ..)| bucket).collect();
         starts.extend(placed.chunk_by(|a, b| a.0 == b.0).map(|chunk| chunk[0].0));
         starts.sort_unstable();
         starts.dedup();

@@ -225,7 +225,7 @@ impl Partial {
                 }
                 READER => {
                     let seen = Sighting { reader: take_varint(input)?, order: take_varint(input)? };
-                    let mut rows: SmallVec<[u32; 4]> = SmallVec::new();
+                    let mut rows: SmallVec<u32, 4> = SmallVec::new();
                     for _ in 0..take_varint(input)? {
                         rows.push(followed.take_row(input)?);
                     }
@@ -240,7 +240,7 @@ impl Partial {
     /// Returns the row for one that the node sends for the first time.
     fn read_key(&mut self, input: &mut &[u8], followed: &mut FollowedRows) -> Option<u32> {
         let step = u32::try_from(take_varint(input)?).ok()?;
-        let mut key: SmallVec<[u32; 4]> = SmallVec::new();
+        let mut key: SmallVec<u32, 4> = SmallVec::new();
         for group in 0..self.groups.len() {
             let text = std::str::from_utf8(take_bytes(input)?).ok()?;
             key.push(self.intern(group, text, hash_text(text))?);

@@ -111,7 +111,7 @@ impl Partial {
         rows: impl Iterator<Item = u32>,
     ) -> Result<(), Stopped> {
         let Some(column) = self.readers.column else { return Ok(()) };
-        let rows: SmallVec<[u32; 4]> = rows.filter(|&row| row != NO_ROW).collect();
+        let rows: SmallVec<u32, 4> = rows.filter(|&row| row != NO_ROW).collect();
         let hash = mix(seen.reader);
         let is_same = |known: &Reader| known.latest.reader == seen.reader;
         match self.readers.table.find(hash, is_same) {

@@ -7,7 +7,7 @@ use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::NO_ROW;
 use crate::query::partial::Partial;
 use crate::query::{Field, Predicate, Query};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ const PAIRS_AT_ONCE: usize = 8_192;
 /// Targets that are kept for later rows with the same lists. Those of further lists are looked up for each row.
 const MAX_KEPT_TARGETS: usize = 1 << 18;
 
-type Ids = SmallVec<[u32; 4]>;
+type Ids = SmallVec<u32, 4>;
 
 /// Marks the position of a group among rows of the answer.
 const IS_GROUP: u32 = 1 << 31;
@@ -101,11 +101,11 @@ pub(crate) fn item_keys<'a>(
     query: &Query,
     texts: impl Iterator<Item = Cow<'a, str>>,
     out: &mut Partial,
-) -> SmallVec<[Ids; 1]> {
-    let mut keys: SmallVec<[Ids; 1]> = smallvec![Ids::new()];
+) -> SmallVec<Ids, 1> {
+    let mut keys: SmallVec<Ids, 1> = SmallVec::from([Ids::new()]);
     for (group, text) in texts.enumerate() {
         let field = &query.group_by[group];
-        let mut items = field.list().map_or_else(|| smallvec![&*text], |list| list.groups(&text));
+        let mut items = field.list().map_or_else(|| SmallVec::from([&*text]), |list| list.groups(&text));
         items.retain(|item| is_in_parts(query, field, item));
         let ids: Ids = if query.packs_pages && items.len() > 1 {
             items.sort_unstable();

@@ -58,7 +58,7 @@ impl<'a> SiteScan<'a> {
 
     /// Returns the row of `out` for this URL and these ids of grouped dimensions.
     pub(super) fn out_row(&self, step: u32, url: u32, ids: &[u32], out: &mut Partial) -> u32 {
-        let mut key: SmallVec<[u32; 4]> = SmallVec::new();
+        let mut key: SmallVec<u32, 4> = SmallVec::new();
         for (group, (text, hash)) in self.key_texts(url, ids).enumerate() {
             let Some(id) = out.intern(group, &text, hash) else { return NO_ROW };
             key.push(id);

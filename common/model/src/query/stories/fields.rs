@@ -10,7 +10,7 @@ use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 use crate::pages::{Fact, PageFacts, is_name};
 use crate::query::condition::{format_value, read_list};
 use crate::query::{Field, Predicate, QueryError, limits};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -48,7 +48,7 @@ impl FactField {
     /// Returns the rows in which a page counts. Pages beyond the limit on values have lost their names, and so their facts.
     pub(super) fn values<'a>(self, facts: &'a PageFacts, url: &str) -> Items<'a> {
         match facts.values(self.fact) {
-            [] => smallvec![if url == OTHER { OTHER } else { "" }],
+            [] => SmallVec::from([if url == OTHER { OTHER } else { "" }]),
             values => values.iter().map(String::as_str).collect(),
         }
     }

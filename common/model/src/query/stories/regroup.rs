@@ -20,13 +20,13 @@ use crate::query::derived::DerivedQuery;
 use crate::query::partial::{PAGE_BYTES, PageSet, Partial, TooManyRows};
 use crate::query::versus::add_open_bucket;
 use crate::query::{Field, Predicate, Query, kind_filter_name};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tidemark_proto::v1;
 
 /// Merges between two reservations of memory.
 const MERGES_PER_CHECK: usize = 256;
 
-type Key = SmallVec<[u32; 4]>;
+type Key = SmallVec<u32, 4>;
 
 /// Merged rows of all nodes.
 #[derive(Clone, Copy)]
@@ -242,7 +242,7 @@ impl Regrouping {
             {
                 continue;
             }
-            let mut choices: SmallVec<[Key; 4]> = SmallVec::new();
+            let mut choices: SmallVec<Key, 4> = SmallVec::new();
             for (at, group) in self.groups.iter().enumerate() {
                 let stored = value(source, group.source, row);
                 let code = group.code.and_then(|field| field.respell(stored));
@@ -269,7 +269,7 @@ impl Regrouping {
     /// Returns the values of a group in which a row counts. `value` is that of the group's source.
     fn items<'a>(&self, group: &Group, facts: &'a KnownPages, site: &str, value: &'a str) -> Items<'a> {
         let Some(field) = group.fact else {
-            return if group.is_list { value.split(SEPARATOR).collect() } else { smallvec![value] };
+            return if group.is_list { value.split(SEPARATOR).collect() } else { SmallVec::from([value]) };
         };
         let mut items = field.values(facts.get(site, value), value);
         for (_, condition) in self.conditions.iter().filter(|(_, condition)| condition.field == field) {

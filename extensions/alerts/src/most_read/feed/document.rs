@@ -104,17 +104,17 @@ enum Element {
 impl Element {
     fn child(self, tag: &BytesStart<'_>) -> Self {
         match (self, tag.name().as_ref(), tag.local_name().as_ref()) {
-            (Self::Outside, b"item" | b"entry" | b"url", _) => Self::Entry,
-            (Self::Outside, b"sitemap", _) => Self::Sitemap,
-            (Self::Outside, b"generator", _) => Self::Generator,
+            (Self::Outside, "item" | "entry" | "url", _) => Self::Entry,
+            (Self::Outside, "sitemap", _) => Self::Sitemap,
+            (Self::Outside, "generator", _) => Self::Generator,
             (Self::Outside, ..) => Self::Outside,
-            (Self::Entry, _, b"news") => Self::News,
-            (Self::Entry | Self::Sitemap, b"link" | b"loc", _) => Self::Link,
-            (Self::Entry, b"guid", _) if !has_attribute(tag, "isPermaLink", "false") => Self::Guid,
-            (Self::Entry, b"title", _) | (Self::News, _, b"title") | (Self::Title, ..) => Self::Title,
-            (Self::Entry, b"pubDate" | b"published" | b"dc:date", _)
-            | (Self::News, _, b"publication_date")
-            | (Self::Sitemap, b"lastmod", _) => Self::Date,
+            (Self::Entry, _, "news") => Self::News,
+            (Self::Entry | Self::Sitemap, "link" | "loc", _) => Self::Link,
+            (Self::Entry, "guid", _) if !has_attribute(tag, "isPermaLink", "false") => Self::Guid,
+            (Self::Entry, "title", _) | (Self::News, _, "title") | (Self::Title, ..) => Self::Title,
+            (Self::Entry, "pubDate" | "published" | "dc:date", _)
+            | (Self::News, _, "publication_date")
+            | (Self::Sitemap, "lastmod", _) => Self::Date,
             _ => Self::Ignored,
         }
     }
@@ -144,10 +144,10 @@ impl Parser {
                 }
                 Event::Start(tag) => parser.start(&tag),
                 Event::End(_) => parser.end(),
-                Event::Text(text) => parser.text(&text.decode()?),
-                Event::CData(text) => parser.text(&text.decode()?),
+                Event::Text(text) => parser.text(&text),
+                Event::CData(text) => parser.text(&text),
                 // Entities of a DTD stay as they are written, so they cannot expand.
-                Event::GeneralRef(name) => parser.text(&unescaped(&format!("&{};", name.decode()?))),
+                Event::GeneralRef(name) => parser.text(&unescaped(&format!("&{};", &*name))),
                 Event::Eof if parser.open.is_empty() => break,
                 Event::Eof => return Err("its end is missing".into()),
                 _ => {}
@@ -159,12 +159,12 @@ impl Parser {
     fn start(&mut self, tag: &BytesStart<'_>) {
         if self.open.is_empty() {
             self.is_feed =
-                matches!(tag.name().as_ref(), b"rss" | b"rdf:RDF" | b"feed" | b"urlset" | b"sitemapindex");
+                matches!(tag.name().as_ref(), "rss" | "rdf:RDF" | "feed" | "urlset" | "sitemapindex");
         }
         let element = self.open.last().unwrap_or(&Element::Outside).child(tag);
         self.open.push(element);
         match element {
-            Element::Entry if tag.name().as_ref() == b"entry" => self.entry.markup = Markup::Text,
+            Element::Entry if tag.name().as_ref() == "entry" => self.entry.markup = Markup::Text,
             Element::Title if has_attribute(tag, "type", "html") => self.entry.markup = Markup::Html,
             // Other links of Atom do not lead to the story itself.
             Element::Link
@@ -173,7 +173,7 @@ impl Parser {
             {
                 self.text(&attribute(tag, "href").unwrap_or_default());
             }
-            Element::Outside if tag.local_name().as_ref() == b"link" && has_attribute(tag, "rel", "next") => {
+            Element::Outside if tag.local_name().as_ref() == "link" && has_attribute(tag, "rel", "next") => {
                 self.document.next = attribute(tag, "href");
             }
             _ => {}
@@ -219,7 +219,7 @@ impl Parser {
 }
 
 fn attribute(tag: &BytesStart<'_>, name: &str) -> Option<String> {
-    Some(unescaped(&String::from_utf8_lossy(&tag.try_get_attribute(name).ok()??.value)))
+    Some(unescaped(&tag.try_get_attribute(name).ok()??.value))
 }
 
 fn has_attribute(tag: &BytesStart<'_>, name: &str, value: &str) -> bool {

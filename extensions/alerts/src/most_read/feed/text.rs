@@ -41,7 +41,7 @@ pub(super) fn decompress(mut body: Vec<u8>, spent_bytes: &mut usize) -> Result<V
 pub(super) fn decode<'a>(body: &'a [u8], content_type: &str) -> Cow<'a, str> {
     let declared = match Reader::from_reader(body.trim_ascii_start()).read_event() {
         Ok(Event::Decl(declaration)) => {
-            declaration.encoding().and_then(|label| Encoding::for_label(&label.ok()?))
+            declaration.encoding().and_then(|label| Encoding::for_label(label.ok()?.as_bytes()))
         }
         _ => None,
     };

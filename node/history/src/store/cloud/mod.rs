@@ -28,9 +28,7 @@ pub(super) fn open(
     (bucket, prefix): (&str, &str),
     options: impl IntoIterator<Item = (String, String)>,
 ) -> Result<Arc<dyn ObjectStore>, OpenError> {
-    // This setting is global to the process, unlike all others here. reqwest takes rustls' provider from it, and panics if
-    // there is none. An error means that a provider is set already, which is fine.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    tidemark_server::crypto::install_provider();
 
     let (open, is_known): (OpenStore, fn(&str) -> bool) = match location {
         StoreLocation::Google { .. } => (google::open, google::is_known),

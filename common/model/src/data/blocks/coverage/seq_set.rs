@@ -18,7 +18,7 @@ const ALL: u64 = u64::MAX;
 /// A typical set has two spans, a run and the chunk after it, which are stored inline. Sets live for days, while heap blocks around them come and go:
 /// each set with a heap allocation of its own could keep a whole page in use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct SeqSet(SmallVec<[Span; 2]>);
+pub(super) struct SeqSet(SmallVec<Span, 2>);
 
 /// One chunk with a bitmap, or a run of full chunks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -69,7 +69,7 @@ pub struct RecentPosts<T> {
 }
 
 /// Values of equal posts with the numbers of their insertions, oldest first. Never empty.
-type EqualPosts<T> = SmallVec<[(u64, T); 1]>;
+type EqualPosts<T> = SmallVec<(u64, T), 1>;
 
 impl<T> RecentPosts<T> {
     /// Creates an empty memory.

@@ -16,7 +16,7 @@ pub struct FramePosition {
     /// Rows of all sites at that time.
     rows: usize,
     /// Facts of the sites at that time, by ascending id. They include the number of events.
-    sites: SmallVec<[(u32, SiteFacts); 1]>,
+    sites: SmallVec<(u32, SiteFacts), 1>,
     /// Number of all sites of the frame.
     site_count: usize,
 }

@@ -40,13 +40,13 @@ pub enum Distribution {
     },
     /// 4 to [`SAMPLES_MAX`] values, in the order of recording.
     // Boxed to keep the enum at 16 bytes: a frame has one multiset per row, and nearly all of them have a single value.
-    Samples(Box<SmallVec<[u32; INLINE_MAX]>>),
+    Samples(Box<SmallVec<u32, INLINE_MAX>>),
     /// More values, as a histogram.
     Histogram(Box<HistogramWithTotals>),
 }
 
 const _: () = assert!(size_of::<Distribution>() == 16);
-const _: () = assert!(size_of::<SmallVec<[u32; INLINE_MAX]>>() == 32);
+const _: () = assert!(size_of::<SmallVec<u32, INLINE_MAX>>() == 32);
 
 /// Histogram, with the exact numbers that it would round.
 #[derive(Clone, Debug, PartialEq)]
@@ -62,7 +62,7 @@ impl Clone for Distribution {
         match self {
             Self::Empty => Self::Empty,
             &Self::Few { len, values } => Self::Few { len, values },
-            Self::Samples(samples) => Self::Samples(Box::new(SmallVec::from_slice(samples))),
+            Self::Samples(samples) => Self::Samples(Box::new(SmallVec::from(samples.as_slice()))),
             Self::Histogram(buckets) => Self::Histogram(buckets.clone()),
         }
     }
@@ -79,7 +79,7 @@ impl Distribution {
                 *len += 1;
             }
             Self::Few { values, .. } => {
-                let mut samples = SmallVec::from_slice(values);
+                let mut samples = SmallVec::from(&values[..]);
                 samples.push(value);
                 *self = Self::Samples(Box::new(samples));
             }

@@ -15,7 +15,7 @@ mod pending;
 pub use pending::PendingHashes;
 
 use crate::data::wire::{put_varint, take_varint};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Largest number of hashes that are stored individually and counted exactly. They take as much memory as the registers.
 pub const EXACT_MAX: usize = REGISTERS / size_of::<u64>();
@@ -42,7 +42,7 @@ pub enum Unique {
     One(u64),
     /// 2 to [`EXACT_MAX`] hashes, ascending.
     // Boxed to keep the enum at 16 bytes: a frame has one set per row, and nearly all of them have a single hash.
-    Exact(Box<SmallVec<[u64; INLINE_MAX]>>),
+    Exact(Box<SmallVec<u64, INLINE_MAX>>),
     /// More hashes, as HyperLogLog registers.
     Registers(Box<[u8; REGISTERS]>),
     /// Number of anonymous visitors, who are in no other set. Such numbers add up.
@@ -52,7 +52,7 @@ pub enum Unique {
 }
 
 const _: () = assert!(size_of::<Unique>() == 16);
-const _: () = assert!(size_of::<SmallVec<[u64; INLINE_MAX]>>() == 32);
+const _: () = assert!(size_of::<SmallVec<u64, INLINE_MAX>>() == 32);
 
 /// Implemented manually, because the `clone` of `SmallVec` copies one element at a time and allocates the next power of two.
 impl Clone for Unique {
@@ -60,7 +60,7 @@ impl Clone for Unique {
         match self {
             Self::Empty => Self::Empty,
             Self::One(hash) => Self::One(*hash),
-            Self::Exact(hashes) => Self::Exact(Box::new(SmallVec::from_slice(hashes))),
+            Self::Exact(hashes) => Self::Exact(Box::new(SmallVec::from(hashes.as_slice()))),
             Self::Registers(registers) => Self::Registers(registers.clone()),
             Self::Counted(visitors) => Self::Counted(*visitors),
             Self::Mixed(both) => Self::Mixed(both.clone()),
@@ -85,7 +85,7 @@ impl Unique {
             Self::Empty => *self = Self::One(hash),
             Self::One(only) if *only == hash => {}
             Self::One(only) => {
-                *self = Self::Exact(Box::new(smallvec![hash.min(*only), hash.max(*only)]));
+                *self = Self::Exact(Box::new(SmallVec::from([hash.min(*only), hash.max(*only)])));
             }
             Self::Exact(hashes) => {
                 let Err(at) = hashes.binary_search(&hash) else { return };
@@ -330,7 +330,7 @@ impl Unique {
             0 => Self::Empty,
             1 => Self::One(hashes[0]),
             // A copy is stored inline, even if the list has more capacity.
-            len if len <= INLINE_MAX => Self::Exact(Box::new(SmallVec::from_slice(&hashes))),
+            len if len <= INLINE_MAX => Self::Exact(Box::new(SmallVec::from(&hashes[..]))),
             len if len <= EXACT_MAX => Self::Exact(Box::new(hashes.into())),
             _ => Self::Registers(registers_of(&hashes)),
         }

@@ -21,7 +21,7 @@ pub(super) fn split_record(records: &[u8]) -> Option<(&[u8], &[u8])> {
 #[derive(Debug, Default)]
 pub struct Packer {
     out: Vec<u8>,
-    texts: SmallVec<[Range<usize>; REPEATABLE]>,
+    texts: SmallVec<Range<usize>, REPEATABLE>,
 }
 
 impl Packer {
@@ -88,7 +88,7 @@ impl Packer {
 pub struct Unpacker<'a> {
     rest: &'a [u8],
     buffer: Option<&'a Bytes>,
-    texts: SmallVec<[Bytes; REPEATABLE]>,
+    texts: SmallVec<Bytes, REPEATABLE>,
 }
 
 impl<'a> Unpacker<'a> {
