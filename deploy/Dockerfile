@@ -38,7 +38,7 @@ ENV CARGO_INCREMENTAL=0 \
     TIDEMARK_PACKAGED=1 \
     RUSTFLAGS="--remap-path-prefix=/src=. --remap-path-prefix=/usr/local/cargo=cargo"
 RUN cargo build --locked --profile dist -p tidemark \
-    && cat target/dist/build/tidemark-dashboard-*/output > /tmp/dashboard \
+    && cat target/dist/build/tidemark-dashboard/*/run/stdout > /tmp/dashboard \
     && ! grep "without its dashboard" /tmp/dashboard
 # Adds the manual, man pages, completions, licence notices and the bill of materials.
 COPY . .

@@ -56,9 +56,9 @@ def build():
     if subprocess.run(command, cwd=ROOT, env=os.environ | {"RUSTFLAGS": flags, "TIDEMARK_PACKAGED": "1"}, check=False).returncode != 0:
         raise CannotPackage("the program does not build")
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    outputs = sorted(target.glob("dist/build/tidemark-dashboard-*/output"), key=lambda path: path.stat().st_mtime)
+    outputs = sorted(target.glob("dist/build/tidemark-dashboard/*/run/stdout"), key=lambda path: path.stat().st_mtime)
     if not outputs or "without its dashboard" in outputs[-1].read_text():
-        raise CannotPackage("the program has no dashboard: install Node.js (20 or later) with npm, and build again")
+        raise CannotPackage("the program has no dashboard: install Node.js (26 or later) with npm, and build again")
     return target / "dist/tidemark"
 
 

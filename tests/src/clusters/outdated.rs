@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Libraries that are not part of the program.
-const OTHER_LIBRARIES: [&str; 3] = ["tidemark_fuzz", "tidemark_simulation", "tidemark_tests"];
+const OTHER_LIBRARIES: [&str; 3] = ["tidemark-fuzz", "tidemark-simulation", "tidemark-tests"];
 /// Packages whose build scripts embed scripts for browsers, with their folders.
 const BUILD_SCRIPTS: [(&str, &str); 2] =
     [("tidemark-dashboard", "coordinator/dashboard"), ("tidemark-edge", "edge")];
@@ -27,16 +27,23 @@ pub(super) fn changed_source(workspace: &Path, program: &Path) -> Option<PathBuf
 
 fn recorded_sources(target: &Path) -> Vec<PathBuf> {
     let mut sources = vec![PathBuf::from("cli/src/main.rs")];
-    for file in file_names(&target.join("deps"), "libtidemark") {
-        let Some(library) = file.trim_start_matches("lib").strip_suffix(".rlib") else { continue };
-        if !OTHER_LIBRARIES.iter().any(|other| library.starts_with(other)) {
-            let rules = fs::read_to_string(target.join(format!("deps/{library}.d"))).unwrap_or_default();
-            sources.extend(rules.lines().filter_map(|line| line.strip_suffix(':')).map(PathBuf::from));
+    for package in entries(&target.join("build")) {
+        let name = file_name(&package);
+        if !name.starts_with("tidemark") || OTHER_LIBRARIES.contains(&name) {
+            continue;
+        }
+        for unit in entries(&package) {
+            for file in entries(&unit.join("out")) {
+                let Some(library) = file_name(&file).strip_suffix(".rlib") else { continue };
+                let rules = file.with_file_name(format!("{}.d", library.trim_start_matches("lib")));
+                let rules = fs::read_to_string(rules).unwrap_or_default();
+                sources.extend(rules.lines().filter_map(|line| line.strip_suffix(':')).map(PathBuf::from));
+            }
         }
     }
     for (package, folder) in BUILD_SCRIPTS {
-        for run in file_names(&target.join("build"), package) {
-            let output = fs::read_to_string(target.join(format!("build/{run}/output"))).unwrap_or_default();
+        for unit in entries(&target.join("build").join(package)) {
+            let output = fs::read_to_string(unit.join("run/stdout")).unwrap_or_default();
             let inputs = output.lines().filter_map(|line| line.strip_prefix("cargo:rerun-if-changed="));
             sources.extend(inputs.map(|input| Path::new(folder).join(input)));
         }
@@ -44,10 +51,12 @@ fn recorded_sources(target: &Path) -> Vec<PathBuf> {
     sources
 }
 
-fn file_names(folder: &Path, prefix: &str) -> Vec<String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
-    names.filter(|name| name.starts_with(prefix)).collect()
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -63,6 +72,13 @@ mod tests {
         fs::File::open(path).unwrap().set_modified(UNIX_EPOCH + Duration::from_secs(unix_seconds)).unwrap();
     }
 
+    /// The layout of the target folder is cargo's own, and may change.
+    #[test]
+    fn the_records_of_this_build_are_found() {
+        let sources = recorded_sources(&super::super::processes::profile_folder());
+        assert!(sources.contains(&PathBuf::from("node/src/lib.rs")), "{sources:?}");
+    }
+
     #[test]
     fn only_a_later_change_of_its_own_sources_outdates_the_program() {
         let folder = tempfile::tempdir().unwrap();
@@ -70,12 +86,12 @@ mod tests {
         let target = workspace.join("target/debug");
         for (file, text) in [
             ("tidemark", ""),
-            ("deps/libtidemark_node-1.rlib", ""),
-            ("deps/tidemark_node-1.d", "node/src/lib.rs:\n"),
-            ("deps/tidemark_node-2.d", "node/src/lib.rs:\nnode/src/tests.rs:\n"),
-            ("deps/libtidemark_tests-3.rlib", ""),
-            ("deps/tidemark_tests-3.d", "tests/src/lib.rs:\n"),
-            ("build/tidemark-edge-4/output", "cargo:rerun-if-changed=tracker/posts.js\n"),
+            ("build/tidemark-node/1/out/libtidemark_node-1.rlib", ""),
+            ("build/tidemark-node/1/out/tidemark_node-1.d", "node/src/lib.rs:\n"),
+            ("build/tidemark-node/2/out/tidemark_node-2.d", "node/src/lib.rs:\nnode/src/tests.rs:\n"),
+            ("build/tidemark-tests/3/out/libtidemark_tests-3.rlib", ""),
+            ("build/tidemark-tests/3/out/tidemark_tests-3.d", "tests/src/lib.rs:\n"),
+            ("build/tidemark-edge/4/run/stdout", "cargo:rerun-if-changed=tracker/posts.js\n"),
         ] {
             write(&target.join(file), text, BUILT);
         }

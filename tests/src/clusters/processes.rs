@@ -22,15 +22,19 @@ pub fn program() -> PathBuf {
     }
 }
 
+/// Returns the folder in which cargo puts the programs of this build, such as `target/debug`.
+///
+/// # Panics
+/// If cargo has not built the running program.
+pub fn profile_folder() -> PathBuf {
+    // Tests and benchmarks are in `build/PACKAGE/HASH/out`.
+    std::env::current_exe().unwrap().ancestors().nth(5).unwrap().to_owned()
+}
+
 fn built_program() -> PathBuf {
     const REMEDY: &str =
         "use `cargo test --workspace NAME`, `cargo build --release` before a benchmark, or TIDEMARK_PROGRAM";
-    let mut path = std::env::current_exe().unwrap();
-    path.pop();
-    if path.ends_with("deps") {
-        path.pop();
-    }
-    let path = path.join("tidemark");
+    let path = profile_folder().join("tidemark");
     assert!(path.exists(), "{} is not built: {REMEDY}", path.display());
     // Tests that run without cargo may be as old as the program.
     if std::env::var_os("CARGO").is_some()

@@ -68,7 +68,7 @@ async fn the_rust_example_sends_asks_and_subscribes() {
     let node = Process::start(&arguments, "coordinator is listening").await.unwrap();
     let [to, at] =
         ["the node serves", "coordinator is listening"].map(|what| format!("http://{}", node.address(what)));
-    let example = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples/page_views");
+    let example = tidemark_tests::clusters::processes::profile_folder().join("examples/page_views");
     assert!(example.exists(), "{} is not built: run `cargo test --workspace`", example.display());
     let spool = folder.path().join("spool");
     for (run, views) in [(1, 1_000), (2, 2_000)] {
