@@ -200,5 +200,10 @@ fn an_open_stream_does_not_keep_a_node_from_stopping() {
 #[test]
 fn the_allocator_of_the_program_has_its_settings() {
     let output = tidemark(&["--version"]).env("_RJEM_MALLOC_CONF", "confirm_conf:true").output().unwrap();
-    assert!(stderr(&output).contains("dirty_decay_ms:1000"), "{}", stderr(&output));
+    let log = stderr(&output);
+    // jemalloc ignores the settings that it has dropped, and confirms the others.
+    let given = log.lines().find(|line| line.contains("dirty_decay_ms:1000")).expect(&log);
+    for setting in given.rsplit('"').nth(1).unwrap().split(',') {
+        assert!(log.contains(&format!("Set conf value: {setting}")), "{setting}: {log}");
+    }
 }

@@ -69,8 +69,8 @@ unsafe impl GlobalAlloc for Allocator {
 #[allow(unsafe_code, reason = "jemalloc defines the name, and nothing else uses it")]
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static SET_UP: &[u8; 126] =
-    b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,tcache_max:131072,tcache_nslots_large:8,narenas_ratio:1\0";
+static SET_UP: &[u8; 138] =
+    b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,tcache_max:131072,tcache_ncached_max:16384-131072:8,narenas_ratio:1\0";
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

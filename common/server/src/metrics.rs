@@ -208,7 +208,6 @@ impl<S: Series> Field for S {
             let family = <Family<S> as Field>::register(registry, row, has_scope);
             return Arc::new(move |scope| family(scope).with([]));
         }
-        // A family without labels would be written as `name{}`.
         let raw = S::zero();
         row.register(registry, raw.clone());
         Arc::new(move |_| S::wrap(raw.clone()))

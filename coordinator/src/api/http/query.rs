@@ -192,7 +192,7 @@ fn csv_answer_headers(wire: &v1::Query, query: &Query, facts: &v1::Facts) -> Hea
     let timezone = HeaderValue::from_str(query.calendar.timezone.name());
     headers.insert(TRUNCATED, flag(facts.truncated));
     headers.insert(TIMEZONE, timezone.unwrap_or(HeaderValue::from_static("UTC")));
-    for hint in facts.hints.iter().filter_map(|hint| HeaderValue::from_str(hint).ok()) {
+    for hint in facts.hints.iter().filter_map(|hint| HeaderValue::from_bytes(hint.as_bytes()).ok()) {
         headers.append(HINT, hint);
     }
     headers.extend(corrections_header(&facts.corrections));
@@ -273,6 +273,16 @@ mod tests {
             assert_eq!((error.field.as_deref(), error.code.as_ref()), (field, "invalid_argument"), "{text}");
             assert!(error.message.contains(hint), "{text}: {}", error.message);
         }
+    }
+
+    #[test]
+    fn csv_has_a_hint_with_letters_beyond_ascii() {
+        let wire = v1::Query { site: "example.com".to_owned(), ..v1::Query::default() };
+        let query =
+            Query::parse(&wire, &Schema::default(), EventTime::from_unix_ms(1_800_000_000_000)).unwrap();
+        let hint = "This goal counts \"/danke-sch\u{f6}n\"";
+        let facts = v1::Facts { hints: vec![hint.to_owned()], ..v1::Facts::default() };
+        assert_eq!(csv_answer_headers(&wire, &query, &facts)[HINT], hint.as_bytes());
     }
 
     proptest! {

@@ -192,7 +192,7 @@ impl TestCoordinator {
         let mut request =
             Request::builder().method(method).uri(path).header("host", "example.com").extension(peer);
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let response =
             self.router.clone().oneshot(request.body(Body::from(body.to_owned())).unwrap()).await.unwrap();

@@ -67,8 +67,10 @@ fn unique_bytes(encoded: &[u8]) -> usize {
 fn distribution_bytes(mut encoded: &[u8]) -> usize {
     match take_varint(&mut encoded) {
         None | Some(0..=3) => 0,
+        // These are inline. The first list beyond them has room for 16.
+        Some(4..=6) => BLOCK_BYTES,
         Some(tag) if tag > SAMPLES_MAX as u64 => HISTOGRAM_BYTES,
-        Some(samples) => (samples as usize).next_power_of_two() * size_of::<u32>() + BLOCK_BYTES,
+        Some(samples) => (samples as usize).next_power_of_two().max(16) * size_of::<u32>() + BLOCK_BYTES,
     }
 }
 
