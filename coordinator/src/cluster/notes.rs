@@ -11,6 +11,7 @@ use tidemark_model::owner::{Role, keeps_role};
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::access::Access;
+use tidemark_server::access::token::TokenId;
 use tidemark_server::http_error::{ApiError, code_name};
 use tidemark_server::net::link::Link;
 use tokio::time::timeout_at;
@@ -87,7 +88,7 @@ pub(crate) async fn exchange_links(
 /// Deletes the links that have ended with their tokens. No list shows them, but they count against the limits.
 async fn free_room(peers: &Peers, access: &Access) -> Result<(), ApiError> {
     for link in exchange_stored_links(peers, v1::SharedLinksRequest::default()).await? {
-        if !access.token_keeps_role(&link.maker, Role::Editor, &link.site) {
+        if TokenId::from_holder(&link.maker).is_some_and(|id| access.has_ended(&id)) {
             let request = v1::SharedLinksRequest { site: link.site, add: None, delete: Some(link.id) };
             exchange_stored_links(peers, request).await?;
         }
