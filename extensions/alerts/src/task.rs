@@ -6,7 +6,7 @@ use crate::delivery::message::AlertMessage;
 use crate::delivery::{Delivery, message};
 use crate::detection::detector::Detector;
 use crate::detection::incident::Incident;
-use crate::detection::outbox::Outbox;
+use crate::detection::outbox::{Outbox, forget_old};
 use crate::reading::views::{ReadError, ViewsReader};
 use crate::reading::why;
 use crate::status::SharedStatus;
@@ -128,13 +128,14 @@ impl AlertTask {
     async fn report(&mut self, mut changes: Vec<Incident>, now: EventTime) {
         let is_on_duty = self.queries.is_on_duty(&self.alert.name).await;
         self.checks_on_duty = if is_on_duty { self.checks_on_duty.saturating_add(1) } else { 0 };
-        if self.checks_on_duty < CHECKS_BEFORE_DUTY {
+        if !is_on_duty {
             self.sender = None;
-        } else if self.sender.is_none() {
-            changes = self.take_over(now).await;
+            return self.outbox.clear();
         }
         if self.sender.is_none() {
-            return;
+            self.outbox.hold(changes);
+            let Some(missed) = self.take_over(now).await else { return };
+            changes = missed;
         }
         for incident in changes {
             self.outbox.push(incident);
@@ -150,29 +151,34 @@ impl AlertTask {
         }
     }
 
-    /// Continues from the stored state. Returns the incidents that the earlier sender has missed.
-    async fn take_over(&mut self, now: EventTime) -> Vec<Incident> {
+    /// Continues from the stored state. Returns the incidents that the earlier sender has missed; `None` if the duty is not certain yet, or
+    /// the store is away.
+    async fn take_over(&mut self, now: EventTime) -> Option<Vec<Incident>> {
+        if self.checks_on_duty < CHECKS_BEFORE_DUTY {
+            return None;
+        }
         // The name of an alert has no dot.
         let record = format!("{}.{}", self.alert.name, self.alert.site);
-        let stored = match self.queries.deliveries(&record, None).await {
+        let mut stored = match self.queries.deliveries(&record, None).await {
             Ok(stored) => stored,
             Err(error) => {
                 if self.checks_on_duty == CHECKS_BEFORE_DUTY {
                     tracing::warn!(record, %error, "cannot read the state of an alert; its messages wait");
                 }
-                return Vec::new();
+                return None;
             }
         };
-        self.outbox.resume(&self.alert.site, &stored, now);
+        forget_old(&mut stored, now);
+        self.outbox.resume(&self.alert.site, &stored);
         let mut missed = Vec::new();
         let mut lasting = Vec::new();
         for watched in &mut self.watched {
-            missed.extend(watched.detector.resume(&stored, now));
+            missed.extend(watched.detector.resume(&stored, now, |incident| self.outbox.has(incident)));
             lasting.extend(watched.detector.lasting().cloned());
         }
         self.status.lock().set_lasting(lasting);
         self.sender = Some(IncidentSender::start(&self.queries, record, &self.deliveries, stored));
-        missed
+        Some(missed)
     }
 
     async fn due_message(&mut self, now: EventTime) -> Option<AlertMessage> {

@@ -201,8 +201,14 @@ impl Detector {
         }
     }
 
-    /// Continues the incidents of an earlier sender. Returns the incidents of this detector that the sender has missed.
-    pub(crate) fn resume(&mut self, state: &v1::Deliveries, now: EventTime) -> Vec<Incident> {
+    /// Continues the incidents of an earlier sender. Returns the incidents of this detector that the sender has missed. `is_held` is true for those
+    /// whose beginning waits for a message, so that they need an end.
+    pub(crate) fn resume(
+        &mut self,
+        state: &v1::Deliveries,
+        now: EventTime,
+        is_held: impl Fn(&Incident) -> bool,
+    ) -> Vec<Incident> {
         let mut own = std::mem::take(&mut self.incidents);
         self.resumed_at = now;
         for stored in state.lasting.iter().filter(|stored| stored.dimension == self.dimension) {
@@ -212,7 +218,7 @@ impl Detector {
             self.incidents.insert(key, Ongoing { incident, unusual_at: unusual_at.unwrap_or(now).min(now) });
         }
         // The sender may have reported the end of an incident a little before this detector has seen it.
-        own.retain(|_, ongoing| now.since(ongoing.unusual_at) < CALM / 2);
+        own.retain(|_, ongoing| now.since(ongoing.unusual_at) < CALM / 2 || is_held(&ongoing.incident));
         let missed = own.values().map(|ongoing| ongoing.incident.clone()).collect();
         self.incidents.append(&mut own);
         missed
@@ -492,7 +498,7 @@ mod tests {
         let mut state = v1::Deliveries::default();
         first.save(&mut state);
         let mut second_detector = detector();
-        assert_eq!(second_detector.resume(&state, EventTime::from_unix_ms(second * 1000)), []);
+        assert_eq!(second_detector.resume(&state, EventTime::from_unix_ms(second * 1000), |_| false), []);
         (begun, second_detector)
     }
 
@@ -524,14 +530,14 @@ mod tests {
 
     #[test]
     fn a_standby_reports_only_the_recent_incidents_that_the_sender_lacks() {
-        for (calm_seconds, missed) in [(60, 1), (1_700, 0)] {
+        for (calm_seconds, is_held, missed) in [(60, false, 1), (1_700, false, 0), (1_700, true, 1)] {
             let mut standby = detector();
             run(&mut standby, SURGE - 300, 600 + calm_seconds, |at| {
                 surging(if at < SURGE + 300 { at } else { 0 })
             });
             assert_eq!(standby.lasting().count(), 1);
             let now = EventTime::from_unix_ms((SURGE + 300 + calm_seconds) * 1000);
-            assert_eq!(standby.resume(&v1::Deliveries::default(), now).len(), missed);
+            assert_eq!(standby.resume(&v1::Deliveries::default(), now, |_| is_held).len(), missed);
         }
     }
 

@@ -90,14 +90,35 @@ impl Outbox {
         state.left_out = self.left_out;
     }
 
-    /// Replaces the waiting incidents by those of an earlier sender.
-    pub(crate) fn resume(&mut self, site: &str, state: &v1::Deliveries, now: EventTime) {
-        let stored = state.waiting.iter().map(|stored| Incident::from_stored(site, stored));
-        self.waiting = stored
-            .filter(|incident| now.since(incident.until.unwrap_or(incident.since)) <= MAX_AGE)
-            .map(|incident| (incident.id, incident))
-            .collect();
-        self.left_out = if self.waiting.is_empty() { 0 } else { state.left_out };
+    pub(crate) fn has(&self, incident: &Incident) -> bool {
+        self.waiting.contains_key(&incident.id)
+    }
+
+    /// Keeps the incidents that begin before the state of the earlier sender is known, and their ends. That sender may have reported other ends.
+    pub(crate) fn hold(&mut self, changes: Vec<Incident>) {
+        for incident in changes {
+            if incident.until.is_none() || self.has(&incident) {
+                self.push(incident);
+            }
+        }
+    }
+
+    /// Adds the waiting incidents of an earlier sender, and drops the held ones that it knows.
+    pub(crate) fn resume(&mut self, site: &str, state: &v1::Deliveries) {
+        self.waiting.retain(|_, held| {
+            let held = held.to_stored();
+            !state.lasting.iter().any(|lasting| is_same_subject(lasting, &held))
+        });
+        self.left_out += state.left_out;
+        for stored in &state.waiting {
+            self.push(Incident::from_stored(site, stored));
+        }
+    }
+
+    /// Drops all incidents, because another member reports them.
+    pub(crate) fn clear(&mut self) {
+        self.waiting.clear();
+        self.left_out = 0;
     }
 
     /// Returns whether no message may be sent at this time of the day.
@@ -129,6 +150,23 @@ impl Outbox {
         incidents.sort_by_key(|incident| (incident.until.is_some(), std::cmp::Reverse(incident.views)));
         Some(IncidentReport { incidents, left_out: std::mem::take(&mut self.left_out) })
     }
+}
+
+/// Removes the incidents that have waited too long from the state of an alert. One that still lasts begins again.
+pub(crate) fn forget_old(state: &mut v1::Deliveries, now: EventTime) {
+    let is_old = |waiting: &mut v1::StoredIncident| {
+        now.since(EventTime::from_unix_ms(waiting.until_ms.unwrap_or(waiting.since_ms))) > MAX_AGE
+    };
+    for old in state.waiting.extract_if(.., is_old) {
+        state.lasting.retain(|lasting| !is_same_subject(lasting, &old) || lasting.since_ms != old.since_ms);
+    }
+    if state.waiting.is_empty() {
+        state.left_out = 0;
+    }
+}
+
+fn is_same_subject(one: &v1::StoredIncident, other: &v1::StoredIncident) -> bool {
+    (&one.dimension, &one.subject, one.has_fewer) == (&other.dimension, &other.subject, other.has_fewer)
 }
 
 #[cfg(test)]
@@ -171,16 +209,27 @@ mod tests {
     }
 
     #[test]
-    fn an_incident_that_has_waited_for_days_is_no_news() {
+    fn an_incident_that_has_waited_for_days_is_forgotten_so_that_it_can_begin_again() {
         let start = at("2026-12-22T12:00:00Z");
-        let mut outbox = Outbox::new(None, Calendar::default());
-        outbox.push(incident(1, start));
-        let mut state = v1::Deliveries::default();
-        outbox.save(&mut state);
-        for (stop, is_sent) in [(MAX_AGE, true), (MAX_AGE + PAUSE, false)] {
-            outbox.resume("example.com", &state, start.plus(stop));
-            assert_eq!(outbox.due(start.plus(stop)).is_some(), is_sent);
+        let [unsent, sent] = [1, 2].map(|id| incident(id, start).to_stored());
+        for (stop, expected) in [(MAX_AGE, (1, 2)), (MAX_AGE + PAUSE, (0, 1))] {
+            let (waiting, lasting) = (vec![unsent.clone()], vec![unsent.clone(), sent.clone()]);
+            let mut state = v1::Deliveries { waiting, lasting, ..v1::Deliveries::default() };
+            forget_old(&mut state, start.plus(stop));
+            assert_eq!((state.waiting.len(), state.lasting.len()), expected);
         }
+    }
+
+    #[test]
+    fn incidents_during_an_outage_of_the_store_are_sent_unless_the_earlier_sender_knows_them() {
+        let start = at("2026-12-22T12:00:00Z");
+        let ended = |id| Incident { until: Some(start), ..incident(id, start) };
+        let mut outbox = Outbox::new(None, Calendar::default());
+        outbox.hold(vec![incident(1, start), incident(2, start), incident(3, start)]);
+        outbox.hold(vec![ended(2), ended(4)]);
+        let lasting = vec![incident(3, start).to_stored()];
+        outbox.resume("example.com", &v1::Deliveries { lasting, ..v1::Deliveries::default() });
+        assert_eq!(outbox.due(start).unwrap().incidents, [incident(1, start), ended(2)]);
     }
 
     #[test]
