@@ -6,7 +6,7 @@
 use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
 use super::order_kind::{KindLookup, spell, spelling_place};
 use super::stored::amount_kinds;
-use super::vote::{RowNote, Tally, Vote, tally};
+use super::vote::{RowNote, Tally, Vote, leader, tally};
 use super::{Amount, CURRENCY, IdRule, cents, order_hash, record_block, set_cents};
 use crate::data::blocks::block::{BlockId, DecodedBlock, ProducerId};
 use crate::data::blocks::coverage::Coverage;
@@ -258,7 +258,7 @@ impl OrderCopy {
     /// found before it read those. `is_overdue`: the copy has waited too long, and the node has looked for the [awaited ones](Self::awaited_ids).
     pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool, now: EventTime) -> Step {
         let votes: Vec<Vote> = self.ballot_box().seqs(known).filter_map(Vote::from_seq).collect();
-        self.leader = votes.iter().max().map(|vote| Claim::unpack(vote.claim));
+        self.leader = leader(&votes).map(|vote| Claim::unpack(vote.claim));
         self.read_at = now;
         let without_vote = stored.iter().find(|&&id| !self.is_leader(id));
         match (tally(self.claim.pack(), self.written, &votes), without_vote) {

@@ -3,7 +3,7 @@
 //! A shard only collects blocks, and a node can die when just one owner has its block. So "the first vote wins" does not work: two owners may
 //! each have got another vote first. Instead, claims race through rounds, as in the *lean consensus* of Aspnes. A voter alternates two steps:
 //!
-//! 1. It reads the votes of all owners. The leader is the greatest claim of the highest round.
+//! 1. It reads the votes of all owners. The [`leader`] is one claim of the highest round.
 //! 2. It writes the leader's vote to all owners. If it has just done so, it writes that claim into the next round.
 //!
 //! A claim has won once its voter finds no rival in the round that it has written, nor in the one before. Any rival that arrives later reads
@@ -78,9 +78,19 @@ impl RowNote {
     }
 }
 
+/// Returns the vote that others follow. Among those of the highest round, the greatest and the least claim win in turn: a voter who is always a
+/// moment behind sees the vote of a rival who does not see its own, and must give way in one of two rounds.
+pub(super) fn leader(votes: &[Vote]) -> Option<Vote> {
+    let greatest = *votes.iter().max()?;
+    if greatest.round.is_multiple_of(2) || greatest.is_stored() {
+        return Some(greatest);
+    }
+    votes.iter().copied().filter(|vote| vote.round == greatest.round).min()
+}
+
 /// Returns the next step of a voter that proposes `own`. It has read `votes` after all owners acknowledged `written`.
 pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
-    let Some(&leader) = votes.iter().max() else { return Tally::Cast(Vote { round: 0, claim: own }) };
+    let Some(leader) = leader(votes) else { return Tally::Cast(Vote { round: 0, claim: own }) };
     if leader.is_stored() {
         return Tally::Stored(leader.claim);
     }
@@ -88,7 +98,7 @@ pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
         return Tally::Cast(leader);
     }
     let has_rival = votes.iter().any(|vote| vote.claim != leader.claim && vote.round + 1 >= leader.round);
-    // Voters that see each other's votes agree in the next round, so only forged votes get to the last one.
+    // Rivals get to the last round only if they overtake each other in every round, or with forged votes.
     if (leader.round == 0 || has_rival) && leader.round + 1 < NOTE {
         Tally::Cast(Vote { round: leader.round + 1, ..leader })
     } else {
@@ -159,9 +169,24 @@ mod tests {
         }
     }
 
+    /// A read of other regions takes long, so a voter stays the same few milliseconds behind another in each round.
+    #[test]
+    fn one_claim_wins_if_a_voter_keeps_following_another() {
+        for (first, second) in [(0, 1), (1, 0)] {
+            let mut election = Election::default();
+            election.step(first, false, 0);
+            election.step(second, false, 0);
+            for voter in [first, first, second, second].into_iter().cycle().take(80) {
+                election.step(voter, false, 0);
+            }
+            assert_eq!(election.winners.len(), 1, "{first} is ahead");
+            assert!(election.at_all_owners.iter().all(|vote| vote.round <= 4));
+        }
+    }
+
     #[test]
     fn the_last_round_decides_despite_a_rival() {
         let votes = [1, 2].map(|claim| Vote { round: NOTE - 1, claim });
-        assert_eq!(tally(1, Some(votes[1]), &votes), Tally::Won(2));
+        assert_eq!(tally(2, Some(votes[0]), &votes), Tally::Won(1));
     }
 }
