@@ -62,6 +62,7 @@ unsafe impl GlobalAlloc for Allocator {
 /// * No huge pages, even if they are the system's default: the kernel would clear 2 MiB for each small use.
 /// * Each thread keeps a few buffers of the size of a batch, which are still in the CPU caches for the next one.
 /// * One arena for each core, not four. A buffer that was freed in one arena is of no use to the others, which take new pages.
+/// * Large buffers have size classes, too. With exact sizes, a flooded node exceeded a budget of 256 MiB by up to 15 MiB.
 ///
 /// The environment variable `_RJEM_MALLOC_CONF` overrides these settings. On platforms without jemalloc's background thread, the defaults
 /// stay.
@@ -69,8 +70,9 @@ unsafe impl GlobalAlloc for Allocator {
 #[allow(unsafe_code, reason = "jemalloc defines the name, and nothing else uses it")]
 #[used]
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static SET_UP: &[u8; 138] =
-    b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,tcache_max:131072,tcache_ncached_max:16384-131072:8,narenas_ratio:1\0";
+static SET_UP: &[u8; 171] =
+    b"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,tcache_max:131072,tcache_ncached_max:16384-131072:8,narenas_ratio:1,\
+      disable_large_size_classes:false\0";
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
