@@ -65,7 +65,8 @@ struct Day {
 
 impl Day {
     async fn start() -> Self {
-        Self::start_with(300).await
+        // Each run is one bucket. Other cuts depend on the order of the commits, and can make runs too unequal to be joined.
+        Self::start_with(250).await
     }
 
     async fn start_with(merged_events: u64) -> Self {
