@@ -254,7 +254,7 @@ suite("against a flaky server", TIMEOUT, () => {
   });
 });
 
-test("https trusts only the given authority", TIMEOUT, async () => {
+test("https trusts only the given authority, and only for the host that it names", TIMEOUT, async (context) => {
   const folder = mkdtempSync(join(tmpdir(), "tidemark-"));
   const file = (name) => join(folder, name);
   for (const name of ["right", "wrong"]) {
@@ -263,13 +263,19 @@ test("https trusts only the given authority", TIMEOUT, async () => {
     execFileSync("openssl", [...key, ...names], { stdio: "pipe" });
   }
   const pair = { private_key: readFileSync(file("right.key")), cert_chain: readFileSync(file("right.crt")) };
-  const { server, port } = await serve(new FlakyServer(), grpc.ServerCredentials.createSsl(null, [pair]));
-  const [right, wrong] = ["right.crt", "wrong.crt"].map((ca) => connect(Analytics, `https://127.0.0.1:${port}`, file(ca)));
+  const keys = grpc.ServerCredentials.createSsl(null, [pair]);
+  const { server, port } = await serve(new FlakyServer(), keys);
+  const [right, ...wrong] = [["127.0.0.1", "right.crt"], ["127.0.0.1", "wrong.crt"], ["127.0.0.2", "right.crt"]]
+    .map(([host, ca]) => connect(Analytics, `https://${host}:${port}`, file(ca)));
+  context.after(() => {
+    for (const client of [right, ...wrong]) client.close();
+    server.forceShutdown();
+    rmSync(folder, { recursive: true });
+  });
+  await promisify(server.bindAsync.bind(server))(`127.0.0.2:${port}`, keys);
   assert.ok((await ask(right, { site: "*" })).facts.complete);
-  await assert.rejects(ask(wrong, { site: "*" }, { giveUpAfterMs: 500 }));
-  for (const client of [right, wrong]) client.close();
-  server.forceShutdown();
-  rmSync(folder, { recursive: true });
+  await assert.rejects(ask(wrong[0], { site: "*" }, { giveUpAfterMs: 500 }), /self.signed/);
+  await assert.rejects(ask(wrong[1], { site: "*" }, { giveUpAfterMs: 500 }), /127.0.0.2 is not in the cert/);
 });
 
 test("an address without a scheme is refused", () => {

@@ -8,7 +8,9 @@
 // * A subscription that breaks resumes from its latest answer.
 
 import { readFileSync } from "node:fs";
+import { isIP } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { checkServerIdentity } from "node:tls";
 import { fileURLToPath } from "node:url";
 import grpc from "@grpc/grpc-js";
 import { loadSync } from "@grpc/proto-loader";
@@ -39,7 +41,11 @@ export function connect(Service, address, ca = process.env.TIDEMARK_CA) {
   const [scheme, target] = address.split("://");
   if (scheme === "http" && target) return new Service(target, grpc.credentials.createInsecure(), OPTIONS);
   if (scheme !== "https" || !target) throw new Error(`${address} is not http://host:port or https://host:port`);
-  return new Service(target, grpc.credentials.createSsl(ca ? readFileSync(ca) : null), OPTIONS);
+  const host = new URL(address).hostname.replace(/^\[|\]$/g, "");
+  const verify = { checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate) };
+  // gRPC sends the host as the server's name, and Node.js refuses an IP address there.
+  const options = isIP(host) ? { ...OPTIONS, "grpc.ssl_target_name_override": "address.invalid" } : OPTIONS;
+  return new Service(target, grpc.credentials.createSsl(ca ? readFileSync(ca) : null, null, null, verify), options);
 }
 
 // Returns the metadata of a call, with the token if there is one.
