@@ -302,12 +302,6 @@ impl DecodedBlock {
         }
     }
 
-    /// Returns the site, the kind and the hash of the visitor of the event at a position; `None` if it has no visitor.
-    pub fn visitor(&self, at: usize) -> Option<(&str, &str, u64)> {
-        let site = self.pages[self.page[at] as usize].site;
-        (self.visitor[at] != 0).then(|| (self.text(site), self.text(self.kind[at]), self.visitor[at]))
-    }
-
     /// Returns the time of the event at a position.
     pub fn time(&self, at: usize) -> EventTime {
         EventTime::from_unix_ms(self.time_ms[at])

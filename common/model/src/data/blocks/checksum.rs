@@ -35,35 +35,57 @@ impl EventsChecksum {
         let hashes = &mut [0; STEP][..events.len()];
         let texts = block.text_hashes.as_slice();
         add_column(hashes, events, &block.page, |page| block.pages[page as usize].hash);
-        add_column(hashes, events, &block.time_ms, |time_ms| mix(time_ms as u64 ^ TIME));
-        add_column(hashes, events, &block.kind, |kind| mix(texts[kind as usize] ^ KIND));
-        add_column(hashes, events, &block.visitor, |visitor| mix(visitor ^ VISITOR));
-        // A dimension with the empty text is not set.
-        let unset = hash_text("");
+        add_column(hashes, events, &block.time_ms, time_cell);
+        add_column(hashes, events, &block.kind, |kind| kind_cell(texts[kind as usize]));
+        add_column(hashes, events, &block.visitor, visitor_cell);
         for dimension in &block.dimensions {
-            let name = mix(hash_text(&dimension.name));
-            add_column(hashes, events, &dimension.ids, |id| {
-                let text = texts[id as usize];
-                if text == unset { 0 } else { mix(text ^ name) }
-            });
+            let cell = dimension_cell(&dimension.name);
+            add_column(hashes, events, &dimension.ids, |id| cell(texts[id as usize]));
         }
         for value in &block.values {
-            let name = hash_text(&value.name);
-            add_column(
-                hashes,
-                events,
-                &value.plus_one,
-                |plus_one| if plus_one == 0 { 0 } else { mix(plus_one ^ name) },
-            );
+            add_column(hashes, events, &value.plus_one, value_cell(&value.name));
         }
         if !block.properties.is_empty() {
             for (hash, &event) in hashes.iter_mut().zip(events) {
-                let properties = block.properties.get(event as usize);
-                *hash ^= if properties.is_empty() { 0 } else { mix(hash_text(properties) ^ PROPERTIES) };
+                *hash ^= properties_cell(block.properties.get(event as usize));
             }
         }
-        hashes.iter().map(|&hash| Self(mix(hash))).sum()
+        Self::from_cells(hashes)
     }
+
+    /// Returns the checksum of events, given for each the XOR of its page's hash and all its cells.
+    pub(super) fn from_cells(events: &[u64]) -> Self {
+        events.iter().map(|&cells| Self(mix(cells))).sum()
+    }
+}
+
+pub(super) fn time_cell(time_ms: i64) -> u64 {
+    mix(time_ms as u64 ^ TIME)
+}
+
+pub(super) fn kind_cell(text_hash: u64) -> u64 {
+    mix(text_hash ^ KIND)
+}
+
+pub(super) fn visitor_cell(visitor: u64) -> u64 {
+    mix(visitor ^ VISITOR)
+}
+
+/// Returns the function from the hash of a text to its cell. The empty text is not set, and its cell is 0.
+pub fn dimension_cell(name: &str) -> impl Fn(u64) -> u64 + use<> {
+    let name = mix(hash_text(name));
+    let unset = hash_text("");
+    move |text_hash| if text_hash == unset { 0 } else { mix(text_hash ^ name) }
+}
+
+/// Returns the function from a number plus one to its cell.
+pub(super) fn value_cell(name: &str) -> impl Fn(u64) -> u64 + use<> {
+    let name = hash_text(name);
+    move |plus_one| if plus_one == 0 { 0 } else { mix(plus_one ^ name) }
+}
+
+pub(super) fn properties_cell(properties: &str) -> u64 {
+    if properties.is_empty() { 0 } else { mix(hash_text(properties) ^ PROPERTIES) }
 }
 
 fn add_column<T: Copy>(hashes: &mut [u64], events: &[u32], column: &[T], hash_cell: impl Fn(T) -> u64) {

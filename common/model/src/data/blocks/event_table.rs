@@ -4,11 +4,13 @@
 
 mod blocks;
 mod builder;
+mod hashes;
 mod more;
 #[cfg(test)]
 mod tests;
 
 pub use builder::EventTableBuilder;
+pub use hashes::TableHashes;
 pub use more::MoreObject;
 
 use crate::data::blocks::block::ProducerId;

@@ -20,7 +20,7 @@ use crate::data::frames::frame::{Frame, SiteFacts};
 use crate::data::frames::measure::unique::PendingHashes;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW, TargetRows};
 use crate::data::schema::Schema;
-use crate::data::time::{BUCKET_SECONDS, BucketStart};
+use crate::data::time::BucketStart;
 use builder::{FrameBuilder, RowColumns, RowMeasures, TextColumn};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -118,26 +118,6 @@ impl SegmentRows {
         for measure in &mut self.measures {
             measure.select(rows);
         }
-    }
-
-    /// Sorts the rows as a file has yielded them, and merges those with equal keys. Reads no text.
-    #[must_use]
-    pub fn merged(mut self) -> Self {
-        let first = self.bucket.iter().min().map_or(0, |start| start.as_unix_seconds());
-        let starts = Vec::from_iter(
-            self.bucket.iter().map(|start| (start.as_unix_seconds() - first) / BUCKET_SECONDS),
-        );
-        let keys = [&self.site, &self.url, &starts].into_iter().chain(&self.dimensions);
-        let (firsts, row_of_source) = distinct_keys(&Vec::from_iter(keys.map(Vec::as_slice)), self.len());
-        let sources = std::mem::take(&mut self.measures);
-        self.select(&firsts);
-        for (source, measure) in sources.into_iter().zip(self.schema.measures()) {
-            let mut column = MeasureColumn::new(&measure.aggregate);
-            column.resize(firsts.len());
-            column.merge_rows(&source, &row_of_source);
-            self.measures.push(column);
-        }
-        self
     }
 
     /// Converts frames to rows of `schema`.

@@ -2,6 +2,7 @@
 //!
 //! The facts of each site, the totals of large sites, and rejected events follow the last row group, where other programs do not see them.
 
+mod checked;
 pub mod columns;
 mod copy;
 pub(crate) mod flat_events;
@@ -11,6 +12,7 @@ mod search;
 mod site_ranges;
 mod write;
 
+pub(crate) use checked::CheckedFlush;
 pub(crate) use copy::VerifiedFlushes;
 pub(crate) use read::read_events;
 pub use read::{read_table, read_visible_blocks};
@@ -21,7 +23,6 @@ use super::error::{FormatError, SegmentError};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::blocks::block::DecodedBlock;
 use tidemark_model::data::blocks::checksum::EventsChecksum;
 use tidemark_model::data::blocks::event_table::{EventTable, TableBlock};
 use tidemark_model::data::blocks::sharding::ShardCount;
@@ -76,18 +77,12 @@ impl StoredTable {
     /// # Errors
     /// If the events are not the ones that their owner acknowledged.
     pub fn to_blocks(&self, path: &str) -> Result<BTreeMap<FlushId, ArchivedBlocks>, SegmentError> {
+        self.check(path)?;
         let mut blocks =
             self.events.to_blocks(&self.schema).map_err(|what| FormatError::from(what).unreadable(path))?;
         let mut by_flush = BTreeMap::new();
         for (origin, events) in self.origins.iter().zip(self.event_ranges()).rev() {
             let blocks = blocks.split_off(blocks.len() - origin.blocks);
-            if self.checksum_of(&blocks).map_err(|error| error.unreadable(path))? != origin.checksum {
-                let what = format!(
-                    "its events of {} are not the ones that were acknowledged",
-                    origin.flush.0.time()
-                );
-                return Err(SegmentError::Damaged { path: path.to_owned(), what });
-            }
             let forgotten =
                 self.forgotten.range(events.clone()).map(|&at| (at - events.start) as u64).collect();
             by_flush.insert(origin.flush, ArchivedBlocks { blocks, forgotten });
@@ -128,7 +123,7 @@ impl StoredTable {
         if events.is_empty() {
             return Ok(0);
         }
-        self.to_blocks(path)?;
+        self.check(path)?;
         for &at in &events {
             self.events.make_anonymous(at, &self.schema);
             self.forgotten.insert(at);
@@ -142,7 +137,7 @@ impl StoredTable {
     /// # Errors
     /// As [`to_blocks`](Self::to_blocks): new checksums must not hide earlier damage.
     pub(crate) fn erase(&mut self, site: &str, path: &str) -> Result<(), SegmentError> {
-        self.to_blocks(path)?;
+        self.check(path)?;
         let is_erased = |at: &usize| is_same_site(&self.events.texts[self.events.site[*at] as usize], site);
         let (erased, kept): (Vec<usize>, Vec<usize>) = (0..self.events.site.len()).partition(is_erased);
         self.forgotten = self.forgotten.iter().filter_map(|at| kept.binary_search(at).ok()).collect();
@@ -170,7 +165,7 @@ impl StoredTable {
         path: &str,
         mut is_kept: impl FnMut(BucketStart, &TableBlock) -> bool,
     ) -> Result<usize, SegmentError> {
-        self.to_blocks(path)?;
+        self.check(path)?;
         let all = std::mem::take(&mut self.events.blocks);
         let count = all.len();
         let mut blocks = all.into_iter();
@@ -196,24 +191,12 @@ impl StoredTable {
     }
 
     fn update_checksums(&mut self) -> Result<(), FormatError> {
-        let blocks = self.events.to_blocks(&self.schema)?;
-        let mut rest = blocks.as_slice();
-        for at in 0..self.origins.len() {
-            let (of_origin, others) = rest.split_at(self.origins[at].blocks);
-            self.origins[at].checksum = self.checksum_of(of_origin)?;
-            rest = others;
+        let hashes = self.events.hashes(&self.schema)?;
+        let ranges = self.event_ranges();
+        for (origin, events) in self.origins.iter_mut().zip(ranges) {
+            origin.checksum = hashes.checksum(events);
         }
         Ok(())
-    }
-
-    fn checksum_of(&self, blocks: &[v1::Block]) -> Result<EventsChecksum, FormatError> {
-        let mut decoded = DecodedBlock::default();
-        let mut checksum = EventsChecksum::default();
-        for block in blocks {
-            decoded.read(block, self.shards).map_err(|error| error.to_string())?;
-            checksum += EventsChecksum::of(&decoded, 0..block.event_count);
-        }
-        Ok(checksum)
     }
 
     /// Returns the positions of the events of each origin.

@@ -10,12 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::blocks::block::BlockId;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::frames::rows::{FactsRow, SegmentRows};
-use tidemark_model::data::frames::shard::{Shard, ShardRules};
+use tidemark_model::data::frames::shard::ShardRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::owner::copies::hide_rows;
@@ -209,36 +208,6 @@ impl InputLoader {
 fn named(rows: &SegmentRows) -> Vec<((String, BucketStart, ShardId), SiteFacts)> {
     let name = |row: &FactsRow| (rows.sites[row.site as usize].clone(), row.bucket, row.shard);
     rows.facts.iter().map(|row| (name(row), row.facts.clone())).collect()
-}
-
-/// Frames of a bucket, recounted from blocks.
-pub(crate) struct Recount {
-    bucket: BucketStart,
-    rules: ShardRules,
-    made: BTreeMap<ShardId, Shard>,
-}
-
-impl Recount {
-    pub(crate) fn new(bucket: BucketStart, rules: ShardRules) -> Self {
-        Self { bucket, rules, made: BTreeMap::new() }
-    }
-
-    /// Counts these blocks, each once.
-    pub(crate) fn add(mut self, blocks: &[v1::Block]) -> Result<Self, JobError> {
-        for block in blocks {
-            let unreadable = |source| JobError::Block { bucket: self.bucket, source };
-            let id = BlockId::of(block, self.rules.shards).map_err(unreadable)?;
-            let shard = self.made.entry(id.shard).or_insert_with(|| Shard::new(id.shard, self.rules.clone()));
-            shard.restore(block, &|start| start == self.bucket).map_err(unreadable)?;
-        }
-        Ok(self)
-    }
-
-    /// Returns the frames by shard, each with the blocks that it covers.
-    pub(crate) fn finish(self) -> BTreeMap<ShardId, Arc<Frame>> {
-        let bucket = self.bucket;
-        self.made.into_iter().filter_map(|(id, mut shard)| Some((id, shard.forget(bucket)?))).collect()
-    }
 }
 
 /// Groups inputs by schema. Schemas with the same names form one group, which uses the order of names in the newest one.

@@ -8,15 +8,16 @@ use crate::catalog::part::{has_buckets, time_range};
 use crate::catalog::replacement::DayCoverage;
 use crate::catalog::{DayForm, DayHistory};
 use crate::format::scan::Selection;
+use crate::format::table::{CheckedFlush, StoredTable};
 use crate::jobs::JobError;
+use crate::jobs::files::ObjectError;
 use crate::jobs::files::inputs::{InputGroup, SegmentInput, by_schema};
 use crate::jobs::files::row_files::by_bucket;
-use crate::reader::archive::ArchiveReader;
+use crate::reader::archive::UnreadFlushes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::blocks::block::BlockId;
 use tidemark_model::data::blocks::coverage::Coverage;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::schema::Schema;
@@ -62,7 +63,7 @@ impl Verifier {
         };
         let coverage = commit.shards().map(|shard| (shard, commit.coverage(shard))).collect();
         let bucket = RawBucket { bucket, raw: vec![raw.clone()], coverage };
-        self.compare_bucket(&ArchiveReader::default(), bucket, stored).await
+        self.compare_bucket(&UnreadFlushes::default(), bucket, stored).await
     }
 
     /// Loads the stored rows of one commit.
@@ -76,12 +77,19 @@ impl Verifier {
         let selection =
             Selection { from: bucket, to: bucket.next(), ..Selection::everything(footer.schema()) };
         let rows = self.loader.segment_store.rows(&footer, &selection).await?;
-        let rows = work::run_on_own_thread(move || rows.merged()).await;
         let mut facts = FactsBySite::new();
         for row in &rows.facts {
             facts.entry(rows.sites[row.site as usize].clone()).or_default().merge(&row.facts);
         }
         Ok(vec![StoredRows { rows, facts }])
+    }
+
+    async fn load_flush(
+        &self,
+        archive: &UnreadFlushes<CheckedFlush>,
+        raw: &v1::Segment,
+    ) -> Result<CheckedFlush, ObjectError> {
+        archive.take(raw, self.loader.segment_store.get(&raw.path), StoredTable::into_flushes).await
     }
 
     /// Verifies a table that has only one of a bucket's flushes, and takes its blocks out of the bucket's coverage.
@@ -91,18 +99,20 @@ impl Verifier {
         table: &v1::Segment,
     ) -> Result<VerifyReport, JobError> {
         let stored = self.load_bucket(bucket.bucket, Some(table)).await?;
-        let blocks = self.loader.segment_store.flushed(&ArchiveReader::default(), table).await?;
-        let rules = self.loader.rules(&Arc::new(Schema::default()));
+        let flush = self.load_flush(&UnreadFlushes::default(), table).await?;
+        let shards = self.loader.segment_store.shards;
         let mut coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
-        for id in blocks.iter().filter_map(|block| BlockId::of(block, rules.shards).ok()) {
-            coverage.entry(id.shard).or_default().insert(id.producer, id.seq);
+        for block in flush.blocks() {
+            if let Some(shard) = shards.shard(block.shard) {
+                coverage.entry(shard).or_default().insert(block.producer, block.seq);
+            }
         }
         for (&shard, own) in &mut coverage {
             let others = bucket.coverage.entry(shard).or_default();
             *own = own.intersection(others);
             others.subtract(own);
         }
-        let check = BucketCheck { bucket: bucket.bucket, stored, blocks, coverage, rules };
+        let check = BucketCheck { bucket: bucket.bucket, stored, raw: vec![flush], coverage, shards };
         Ok(VerifyReport { buckets: 0, ..work::run_on_own_thread(move || check.verify()).await })
     }
 
@@ -157,19 +167,19 @@ impl Verifier {
     /// Compares the events of a bucket with what queries read.
     async fn compare_bucket(
         &self,
-        archive: &ArchiveReader,
+        archive: &UnreadFlushes<CheckedFlush>,
         RawBucket { bucket, raw, coverage }: RawBucket,
         stored: Vec<StoredRows>,
     ) -> Result<VerifyReport, VerifyError> {
-        let mut blocks = Vec::new();
+        let mut flushes = Vec::new();
         for segment in &raw {
-            match self.loader.segment_store.flushed(archive, segment).await {
-                Ok(more) => blocks.extend(more),
+            match self.load_flush(archive, segment).await {
+                Ok(flush) => flushes.push(flush),
                 Err(error) => return damaged(ComparedPart::Bucket(bucket), error),
             }
         }
-        let rules = self.loader.rules(&Arc::new(Schema::default()));
-        let check = BucketCheck { bucket, stored, blocks, coverage, rules };
+        let shards = self.loader.segment_store.shards;
+        let check = BucketCheck { bucket, stored, raw: flushes, coverage, shards };
         Ok(work::run_on_own_thread(move || check.verify()).await)
     }
 
@@ -231,7 +241,7 @@ impl Verifier {
                 Err(error) => return report_damage(at, error, report),
             }
         }
-        let archive = &ArchiveReader::default();
+        let archive = &UnreadFlushes::default();
         let checks = stream::iter(buckets).map(|bucket| {
             let start = bucket.bucket;
             let parts = stored

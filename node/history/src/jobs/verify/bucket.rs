@@ -3,12 +3,10 @@
 //! The rows of a site may be in segments with several schemas. The comparison covers the dimensions and measures that all
 //! of them have. Other ones were counted for an unknown part of the events.
 
-use super::compare::{FactsBySite, RowComparison, compare_facts};
+use super::compare::{FactsBySite, compare_facts};
+use super::recount::{RowComparison, recount_facts};
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
-use super::second_count::SecondCount;
-use crate::jobs::JobError;
-use crate::jobs::files::inputs::Recount;
-use std::borrow::Cow;
+use crate::format::table::CheckedFlush;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_model::data::blocks::block::BlockId;
@@ -17,10 +15,8 @@ use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::events::event::MAX_KIND_BYTES;
 use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
-use tidemark_model::data::frames::shard::ShardRules;
 use tidemark_model::data::schema::{Aggregate, Measure, Schema};
 use tidemark_model::data::time::BucketStart;
-use tidemark_proto::v1;
 
 /// Stored rows of a bucket under one schema.
 #[derive(Debug)]
@@ -44,31 +40,31 @@ pub(super) fn lay_out<'a>(
 pub(super) struct BucketCheck {
     pub(super) bucket: BucketStart,
     pub(super) stored: Vec<StoredRows>,
-    pub(super) blocks: Vec<v1::Block>,
+    pub(super) raw: Vec<CheckedFlush>,
     /// Blocks that the commits cover.
     pub(super) coverage: BTreeMap<ShardId, Coverage>,
-    /// Rules for recounting. Their schema is ignored.
-    pub(super) rules: ShardRules,
+    pub(super) shards: ShardCount,
 }
 
 impl BucketCheck {
-    /// Recounts the blocks, and compares the result with the stored rows.
+    /// Recounts the raw events, and compares the result with the stored rows.
     pub(super) fn verify(self) -> VerifyReport {
         let at = ComparedPart::Bucket(self.bucket);
-        let mut report =
-            VerifyReport { buckets: 1, blocks: self.blocks.len() as u64, ..VerifyReport::default() };
+        let mut report = VerifyReport { buckets: 1, ..VerifyReport::default() };
         self.compare_blocks(&mut report);
-        let mut recomputed_facts = None;
-        for (schema, sites) in self.classes() {
-            match self.verify_class(&schema, sites.as_ref(), &mut report) {
-                Ok(facts) => recomputed_facts = Some(facts),
-                Err(error) => {
-                    report.add(Difference::of(at, DifferenceKind::Object, "raw events", error));
-                    return report;
-                }
-            }
+        let recomputed = recount_facts(self.bucket, &self.raw);
+        let stored = Vec::from_iter(self.stored.iter().map(|stored| &stored.rows));
+        for (schema, sites) in self.classes(&recomputed) {
+            let comparison = RowComparison {
+                bucket: self.bucket,
+                schema: &schema,
+                stored: &stored,
+                raw: &self.raw,
+                sites: sites.as_ref(),
+            };
+            comparison.compare(&mut report);
+            comparison.compare_visitors(&mut report);
         }
-        let recomputed = recomputed_facts.unwrap_or_default();
         report.events += recomputed.values().map(|facts| facts.counted).sum::<u64>();
         let mut stored = FactsBySite::new();
         for (site, facts) in self.stored.iter().flat_map(|stored| &stored.facts) {
@@ -81,13 +77,16 @@ impl BucketCheck {
     fn compare_blocks(&self, report: &mut VerifyReport) {
         let at = ComparedPart::Bucket(self.bucket);
         let mut raw_coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
-        for block in &self.blocks {
-            match BlockId::of(block, self.rules.shards) {
-                Ok(id) if raw_coverage.entry(id.shard).or_default().insert(id.producer, id.seq) => {}
-                Ok(id) => {
-                    report.add(Difference::of(at, DifferenceKind::Blocks, format!("{id} twice"), "once"))
-                }
-                Err(error) => report.add(Difference::of(at, DifferenceKind::Blocks, error, "no such block")),
+        for block in self.raw.iter().flat_map(CheckedFlush::blocks) {
+            report.blocks += 1;
+            let Some(shard) = self.shards.shard(block.shard) else {
+                let stored = format!("a block of shard {}", block.shard);
+                report.add(Difference::of(at, DifferenceKind::Blocks, stored, "no such shard"));
+                continue;
+            };
+            if !raw_coverage.entry(shard).or_default().insert(block.producer, block.seq) {
+                let id = BlockId { producer: block.producer, shard, seq: block.seq };
+                report.add(Difference::of(at, DifferenceKind::Blocks, format!("{id} twice"), "once"));
             }
         }
         let shards: BTreeSet<ShardId> = raw_coverage.keys().chain(self.coverage.keys()).copied().collect();
@@ -104,7 +103,7 @@ impl BucketCheck {
     }
 
     /// Returns the schemas to compare under, each with its sites. A single schema applies to all sites.
-    fn classes(&self) -> Vec<(Arc<Schema>, Option<BTreeSet<String>>)> {
+    fn classes(&self, recounted: &FactsBySite) -> Vec<(Arc<Schema>, Option<BTreeSet<String>>)> {
         if let [only] = self.stored.as_slice() {
             return vec![(Arc::clone(&only.rows.schema), None)];
         }
@@ -118,7 +117,7 @@ impl BucketCheck {
         let mut classes: BTreeMap<BTreeSet<usize>, BTreeSet<String>> = BTreeMap::new();
         let all = (0..self.stored.len()).collect();
         let unknown =
-            self.sites().into_iter().filter(|site| !schemas_of.contains_key(site.as_str())).collect();
+            recounted.keys().filter(|site| !schemas_of.contains_key(site.as_str())).cloned().collect();
         classes.insert(all, unknown);
         for (site, schemas) in schemas_of {
             classes.entry(schemas).or_default().insert(site.to_owned());
@@ -127,54 +126,6 @@ impl BucketCheck {
             |positions: &BTreeSet<usize>| shared(positions.iter().map(|&at| &*self.stored[at].rows.schema));
         classes.retain(|_, sites| !sites.is_empty());
         classes.iter().map(|(positions, sites)| (Arc::new(schema(positions)), Some(sites.clone()))).collect()
-    }
-
-    /// Returns the sites of the events in the blocks.
-    fn sites(&self) -> BTreeSet<String> {
-        let rules = ShardRules { schema: Arc::new(shared(std::iter::empty())), ..self.rules.clone() };
-        let recount = Recount::new(self.bucket, rules).add(&self.blocks);
-        let made = recount.map(Recount::finish).unwrap_or_default();
-        made.values().flat_map(|bucket| bucket.sites()).map(str::to_owned).collect()
-    }
-
-    fn verify_class(
-        &self,
-        schema: &Arc<Schema>,
-        sites: Option<&BTreeSet<String>>,
-        report: &mut VerifyReport,
-    ) -> Result<FactsBySite, JobError> {
-        let shards: ShardCount = self.rules.shards;
-        let rules = ShardRules { schema: Arc::clone(schema), ..self.rules.clone() };
-        let made = Recount::new(self.bucket, rules).add(&self.blocks)?.finish();
-        let made: Vec<Arc<Frame>> = made.into_values().collect();
-        let stored = match self.stored.as_slice() {
-            [only] => Cow::Borrowed(&only.rows),
-            all => {
-                let frames =
-                    Vec::from_iter(all.iter().flat_map(|stored| stored.rows.to_buckets(shards, None)));
-                Cow::Owned(lay_out(schema, frames.iter(), self.bucket, shards))
-            }
-        };
-        let recomputed = lay_out(schema, made.iter().map(Arc::as_ref), self.bucket, shards);
-        RowComparison {
-            at: ComparedPart::Bucket(self.bucket),
-            stored: &stored,
-            recomputed: &recomputed,
-            sites,
-        }
-        .compare(report);
-        let unreadable = |source| JobError::Block { bucket: self.bucket, source };
-        let mut second = SecondCount::new(self.bucket, shards, schema);
-        self.blocks.iter().try_for_each(|block| second.add(block)).map_err(unreadable)?;
-        second.compare(&stored, sites, report);
-        let mut facts = FactsBySite::new();
-        for bucket in &made {
-            for site in bucket.sites() {
-                let site_facts = bucket.facts(site).cloned().unwrap_or_default();
-                facts.entry(site.to_owned()).or_default().merge(&site_facts);
-            }
-        }
-        Ok(facts)
     }
 }
 

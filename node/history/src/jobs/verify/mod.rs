@@ -2,8 +2,8 @@
 //!
 //! Verify compares:
 //! * for each unreplaced commit, and for each bucket of a compacted day: the blocks with the coverage, and the rows, facts
-//!   and visitors with a recount of the blocks. The recount uses the same code as live counting; a second algorithm counts
-//!   the visitors again;
+//!   and visitors with a recount of the raw events. The recount shares only the measures with live counting and with the reader of queries;
+//!   a second algorithm counts the visitors again;
 //! * for each flush in a table: its events with the checksum of the acknowledged ones;
 //! * the coverage of the commits of a bucket, in which no block may occur twice;
 //! * for each cold table: its events with its receipts and totals;
@@ -19,6 +19,7 @@ mod bucket;
 mod cold;
 mod compare;
 mod parts;
+mod recount;
 mod report;
 mod second_count;
 

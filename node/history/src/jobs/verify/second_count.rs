@@ -2,20 +2,15 @@
 //!
 //! The count uses the crate `hyperloglogplus`, which shares no code with Tidemark's sketches.
 
+use super::recount::RowComparison;
 use super::report::{ComparedPart, Difference, DifferenceKind, VerifyReport};
+use foldhash::fast::RandomState;
 use hyperloglogplus::{HyperLogLog as _, HyperLogLogPlus};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::hash::{BuildHasherDefault, DefaultHasher};
-use tidemark_model::data::blocks::block::{BlockError, BlockId, DecodedBlock};
-use tidemark_model::data::blocks::coverage::Coverage;
-use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
-use tidemark_model::data::frames::dictionary::Dictionary;
 use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::measure::unique::Unique;
-use tidemark_model::data::frames::rows::SegmentRows;
-use tidemark_model::data::schema::{Aggregate, Measure, Schema};
-use tidemark_model::data::time::BucketStart;
-use tidemark_proto::v1;
+use tidemark_model::data::schema::{Aggregate, Measure};
 
 /// Precision with a standard error of 0.41 %, and almost none for small sets.
 const PRECISION: u8 = 16;
@@ -29,104 +24,71 @@ const FEW: f64 = 2.0;
 /// The fixed hasher makes the count reproducible.
 type Hll = HyperLogLogPlus<u64, BuildHasherDefault<DefaultHasher>>;
 
-/// Distinct visitors by site and measure.
-pub(super) struct SecondCount {
-    bucket: BucketStart,
-    shards: ShardCount,
-    measures: Vec<Measure>,
-    sites: Dictionary,
-    /// By id in `sites`.
-    counts: Vec<Vec<Hll>>,
-    decoded: DecodedBlock,
-    seen: HashMap<ShardId, Coverage>,
-}
-
-impl SecondCount {
-    pub(super) fn new(bucket: BucketStart, shards: ShardCount, schema: &Schema) -> Self {
-        let uniques = schema.measures().iter().filter(|measure| measure.aggregate == Aggregate::Unique);
-        let measures = uniques.cloned().collect();
-        let decoded = DecodedBlock::default();
-        Self {
-            bucket,
-            shards,
-            measures,
-            sites: Dictionary::default(),
-            counts: Vec::new(),
-            decoded,
-            seen: HashMap::new(),
-        }
-    }
-
-    pub(super) fn add(&mut self, block: &v1::Block) -> Result<(), BlockError> {
-        let id = BlockId::of(block, self.shards)?;
-        let is_new = self.seen.entry(id.shard).or_default().insert(id.producer, id.seq);
-        if self.measures.is_empty() || !is_new {
-            return Ok(());
-        }
-        self.decoded.read(block, self.shards)?;
-        let in_bucket = |&at: &usize| BucketStart::containing(self.decoded.time(at)) == self.bucket;
-        for (site, kind, visitor) in
-            (0..self.decoded.len()).filter(in_bucket).filter_map(|at| self.decoded.visitor(at))
+impl RowComparison<'_> {
+    /// Compares the visitors of each stored site with a second count.
+    pub(super) fn compare_visitors(&self, report: &mut VerifyReport) {
+        for measure in self.schema.measures().iter().filter(|measure| measure.aggregate == Aggregate::Unique)
         {
-            let site = self.sites.intern(site) as usize;
-            if site == self.counts.len() {
-                let counts = self
-                    .measures
-                    .iter()
-                    .filter_map(|_| Hll::new(PRECISION, BuildHasherDefault::default()).ok());
-                self.counts.push(counts.collect());
-            }
-            for (measure, count) in self.measures.iter().zip(&mut self.counts[site]) {
-                if measure.counts(kind) {
-                    count.insert(&visitor);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Compares the counts with the stored ones of some sites, or of all sites if none are given.
-    pub(super) fn compare(
-        mut self,
-        stored: &SegmentRows,
-        sites: Option<&BTreeSet<String>>,
-        report: &mut VerifyReport,
-    ) {
-        let at = ComparedPart::Bucket(self.bucket);
-        for (site, name) in stored.sites.iter().enumerate() {
-            if sites.is_some_and(|sites| !sites.contains(name)) {
-                continue;
-            }
-            let counts = self.sites.find(name).map(|id| std::mem::take(&mut self.counts[id as usize]));
-            let mut counts = counts.unwrap_or_default();
-            for (at_measure, measure) in self.measures.iter().enumerate() {
-                let ours = visitors(stored, site as u32, measure);
-                let theirs = counts.get_mut(at_measure).map_or(0.0, |count| count.count());
-                if !agree(&ours, theirs) {
+            let mut second_counts = self.count_again(measure);
+            for (site, ours) in self.stored_visitors(measure) {
+                let theirs = second_counts.get_mut(site).map_or(0.0, |count| count.count());
+                if self.includes(site) && !agree(&ours, theirs) {
                     let differs = DifferenceKind::Visitors(measure.name.clone());
                     let theirs = format!("about {theirs:.0}");
-                    report.add(Difference::of(at, differs, ours.count(), theirs).on(name));
+                    report.add(
+                        Difference::of(ComparedPart::Bucket(self.bucket), differs, ours.count(), theirs)
+                            .on(site),
+                    );
                 }
             }
         }
     }
+
+    fn count_again(&self, measure: &Measure) -> BTreeMap<&str, Hll> {
+        let mut counts = BTreeMap::new();
+        for flush in self.raw {
+            let table = flush.table();
+            let mut by_site: HashMap<u32, Vec<u64>, RandomState> = HashMap::default();
+            let mut is_counted: HashMap<u32, bool, RandomState> = HashMap::default();
+            for event in flush.events.clone().filter(|&event| table.visitor[event] != 0) {
+                let kind = table.kind[event];
+                if *is_counted.entry(kind).or_insert_with(|| measure.counts(&table.texts[kind as usize])) {
+                    by_site.entry(table.site[event]).or_default().push(table.visitor[event]);
+                }
+            }
+            for (site, visitors) in by_site {
+                let count = counts.entry(table.texts[site as usize].as_str()).or_insert_with(new_count);
+                for visitor in &visitors {
+                    count.insert(visitor);
+                }
+            }
+        }
+        counts
+    }
+
+    /// Merges the visitors of all rows of each site.
+    fn stored_visitors(&self, measure: &Measure) -> BTreeMap<&str, Unique> {
+        let mut by_name: BTreeMap<&str, Unique> = BTreeMap::new();
+        for rows in self.stored {
+            let Some(at) = rows.schema.measures().iter().position(|other| other == measure) else { continue };
+            let mut by_site = MeasureColumn::Uniques(vec![Unique::Empty; rows.sites.len()]);
+            by_site.merge_rows(&rows.measures[at], &rows.site);
+            let MeasureColumn::Uniques(sets) = by_site else { unreachable!("a column keeps its kind") };
+            for (site, set) in rows.sites.iter().zip(&sets) {
+                by_name.entry(site).or_default().merge(set);
+            }
+        }
+        by_name
+    }
+}
+
+fn new_count() -> Hll {
+    Hll::new(PRECISION, BuildHasherDefault::default())
+        .unwrap_or_else(|_| unreachable!("the precision is valid"))
 }
 
 fn agree(ours: &Unique, theirs: f64) -> bool {
     let share = if ours.is_estimated() { ESTIMATED_SHARE } else { EXACT_SHARE };
     let ours = ours.count() as f64;
     (ours - theirs).abs() <= share * ours.max(theirs) + FEW
-}
-
-/// Merges the visitors of all rows of a site.
-fn visitors(rows: &SegmentRows, site: u32, measure: &Measure) -> Unique {
-    let mut all = Unique::default();
-    let column = rows.schema.measures().iter().position(|candidate| candidate == measure);
-    let Some(MeasureColumn::Uniques(values)) = column.map(|at| &rows.measures[at]) else { return all };
-    let site_rows = rows.site.partition_point(|&row_site| row_site < site)
-        ..rows.site.partition_point(|&row_site| row_site <= site);
-    for value in site_rows.filter_map(|row| values.get(row)) {
-        all.merge(value);
-    }
-    all
 }

@@ -1,6 +1,6 @@
 //! Converts a table back to blocks.
 
-use super::more::add_more;
+use super::more::{MALFORMED, add_more};
 use super::{EventTable, TableBlock, UNKNOWN};
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn, Page, ValueColumn};
 use crate::data::blocks::hot_keys::salted_page;
@@ -37,7 +37,7 @@ impl EventTable {
         self.blocks.iter().map(block).collect()
     }
 
-    fn check(&self, schema: &Schema) -> Result<(), &'static str> {
+    pub(super) fn check(&self, schema: &Schema) -> Result<(), &'static str> {
         let len = self.blocks.iter().map(|block| block.events as usize).sum::<usize>();
         let texts = [&self.site, &self.url, &self.kind, &self.more, &self.properties].into_iter();
         let texts = texts.chain(self.dimensions.iter().filter(|column| !column.is_empty()));
@@ -112,8 +112,7 @@ impl BlockEncoder<'_> {
         for (at, &more) in table.more[events.clone()].iter().enumerate() {
             let text = &table.texts[more as usize];
             if !text.is_empty() {
-                add_more(&mut block, at, text, events.len())
-                    .ok_or("the further dimensions of an event are malformed")?;
+                add_more(&mut block, at, text, events.len()).ok_or(MALFORMED)?;
             }
         }
         for (at, &properties) in table.properties[events.clone()].iter().enumerate() {

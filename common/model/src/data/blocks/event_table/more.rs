@@ -1,14 +1,20 @@
 //! The column `more` of a table: the dimensions and values of an event that the schema lacks, as JSON.
 
+use super::EventTable;
 use crate::data::blocks::block::{DecodedBlock, DimensionColumn, ValueColumn};
+use crate::data::blocks::checksum::{dimension_cell, value_cell};
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::events::personal_names::is_personal;
+use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::{MORE_NAMES, Schema, is_automatic_dimension, join_more_names};
 use crate::data::web::personal::without_mail_addresses;
+use foldhash::fast::RandomState;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
+pub(super) const MALFORMED: &str = "the further dimensions of an event are malformed";
 const DIMENSIONS: &str = "dimensions";
 const VALUES: &str = "values";
 /// Most JSON of an event's dimensions in old days, where a text has up to 4,096 bytes.
@@ -62,10 +68,45 @@ impl MoreObject {
         }
     }
 
+    /// Returns the share of an entry in the checksum of its event; `None` if the entry is malformed.
+    pub(super) fn cells(&self) -> Option<u64> {
+        let mut cells = 0;
+        for (name, text) in self.entries(DIMENSIONS) {
+            cells ^= dimension_cell(name)(hash_text(text.as_str()?));
+        }
+        for (name, number) in self.entries(VALUES) {
+            cells ^= value_cell(name)(number.as_u64()?.checked_add(1)?);
+        }
+        Some(cells)
+    }
+
+    fn entries(&self, part: &str) -> impl Iterator<Item = (&String, &Value)> {
+        self.0.get(part).and_then(Value::as_object).into_iter().flatten()
+    }
+
     /// Returns an entry without its dimensions.
     pub(super) fn without_dimensions(text: &str) -> String {
         let Self(more) = Self::parse(text).unwrap_or_default();
         more.get(VALUES).map(|values| json!({ VALUES: values }).to_string()).unwrap_or_default()
+    }
+}
+
+impl EventTable {
+    /// Returns the result of `read` for the entries of some events, or 0 for those without one; `None` if an entry is malformed or `read` fails.
+    /// Each distinct entry is decoded once.
+    pub fn read_more(
+        &self,
+        events: Range<usize>,
+        read: impl Fn(&MoreObject) -> Option<u64>,
+    ) -> Option<Vec<u64>> {
+        let mut by_text = HashMap::with_hasher(RandomState::default());
+        let mut results = vec![0; events.len()];
+        for (result, &text) in results.iter_mut().zip(&self.more[events]).filter(|(_, text)| **text != 0) {
+            *result = (*by_text
+                .entry(text)
+                .or_insert_with(|| read(&MoreObject::parse(&self.texts[text as usize])?)))?;
+        }
+        Some(results)
     }
 }
 
@@ -99,8 +140,8 @@ pub(super) fn collect_more(
 
 /// Adds the dimensions and values of a JSON object to an event.
 pub(super) fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usize) -> Option<()> {
-    let MoreObject(more) = MoreObject::parse(text)?;
-    for (name, value) in more.get(DIMENSIONS).and_then(Value::as_object).into_iter().flatten() {
+    let more = MoreObject::parse(text)?;
+    for (name, value) in more.entries(DIMENSIONS) {
         let id = block.add_text(value.as_str()?);
         let existing = block.dimensions.iter().position(|dimension| dimension.name == *name);
         let column = existing.unwrap_or_else(|| {
@@ -109,7 +150,7 @@ pub(super) fn add_more(block: &mut DecodedBlock, at: usize, text: &str, len: usi
         });
         block.dimensions[column].ids[at] = id;
     }
-    for (name, value) in more.get(VALUES).and_then(Value::as_object).into_iter().flatten() {
+    for (name, value) in more.entries(VALUES) {
         let plus_one = value.as_u64()?.checked_add(1)?;
         let existing = block.values.iter().position(|value| value.name == *name);
         let column = existing.unwrap_or_else(|| {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::data::blocks::block::DecodedBlock;
+use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::blocks::hot_keys::{HotKeySplitting, unsalted_url};
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::blocks::slice::BlockPart;
@@ -105,5 +106,14 @@ proptest! {
         let again = table.to_blocks(&schema).unwrap();
         let contents = |blocks: &[v1::Block]| blocks.iter().map(content).collect::<Vec<_>>();
         prop_assert_eq!(contents(&again), contents(&blocks));
+
+        let hashes = table.hashes(&schema).unwrap();
+        let mut decoded = DecodedBlock::default();
+        let mut events = 0..0;
+        for block in &blocks {
+            decoded.read(block, ShardCount::new(4).unwrap()).unwrap();
+            events = events.end..events.end + decoded.len();
+            prop_assert_eq!(hashes.checksum(events.clone()), EventsChecksum::of(&decoded, 0..block.event_count));
+        }
     }
 }

@@ -1,0 +1,87 @@
+//! Hashes the events of a table as their blocks would, but each text only once.
+
+use super::{EventTable, MoreObject};
+use crate::data::blocks::checksum::{
+    EventsChecksum, dimension_cell, kind_cell, properties_cell, time_cell, value_cell, visitor_cell,
+};
+use crate::data::blocks::hot_keys::salted_page;
+use crate::data::blocks::sharding::page_hash;
+use crate::data::events::event::MAX_DIMENSION_BYTES;
+use crate::data::frames::dictionary::hash_text;
+use crate::data::schema::Schema;
+use foldhash::fast::RandomState;
+use std::borrow::Cow;
+use std::collections::HashMap;
+use std::ops::Range;
+
+/// Hashes of an [`EventTable`].
+#[derive(Debug)]
+pub struct TableHashes {
+    /// By text: its [`hash_text`], or that of the empty text if it is too long for a dimension.
+    pub counted_texts: Vec<u64>,
+    /// By event: its [`page_hash`].
+    pub pages: Vec<u64>,
+    /// By event.
+    cells: Vec<u64>,
+}
+
+impl TableHashes {
+    /// Returns the checksum of some events.
+    pub fn checksum(&self, events: Range<usize>) -> EventsChecksum {
+        EventsChecksum::from_cells(&self.cells[events])
+    }
+}
+
+impl EventTable {
+    /// Hashes all events. `schema` has the dimensions and values of the columns.
+    ///
+    /// # Errors
+    /// As [`to_blocks`](Self::to_blocks).
+    pub fn hashes(&self, schema: &Schema) -> Result<TableHashes, &'static str> {
+        self.check(schema)?;
+        let mut texts = Vec::from_iter(self.texts.iter().map(|text| hash_text(text)));
+        let pages = self.page_hashes();
+        let mut cells = pages.clone();
+        add_column(&mut cells, &self.time_ms, time_cell);
+        add_column(&mut cells, &self.kind, |kind| kind_cell(texts[kind as usize]));
+        add_column(&mut cells, &self.visitor, visitor_cell);
+        add_column(&mut cells, &self.properties, |text| properties_cell(&self.texts[text as usize]));
+        for (name, column) in schema.dimensions().iter().zip(&self.dimensions) {
+            let cell = dimension_cell(name);
+            add_column(&mut cells, column, |text| cell(texts[text as usize]));
+        }
+        for (name, column) in schema.values().iter().zip(&self.values) {
+            add_column(&mut cells, column, value_cell(name));
+        }
+        let more = self.read_more(0..cells.len(), MoreObject::cells).ok_or(super::more::MALFORMED)?;
+        add_column(&mut cells, &more, |cells| cells);
+        for (hash, _) in
+            texts.iter_mut().zip(&self.texts).filter(|(_, text)| text.len() > MAX_DIMENSION_BYTES)
+        {
+            *hash = hash_text("");
+        }
+        Ok(TableHashes { counted_texts: texts, pages, cells })
+    }
+
+    /// Returns the URL of an event, with its salt.
+    pub fn page(&self, event: usize) -> Cow<'_, str> {
+        let url = &self.texts[self.url[event] as usize];
+        self.salt[event].checked_sub(1).map_or(url.into(), |salt| salted_page(url, salt as u32).into())
+    }
+
+    fn page_hashes(&self) -> Vec<u64> {
+        let mut by_page = HashMap::with_hasher(RandomState::default());
+        let mut hashes = Vec::with_capacity(self.site.len());
+        for (event, &site) in self.site.iter().enumerate() {
+            let hash = by_page.entry((site, self.url[event], self.salt[event]));
+            hashes.push(*hash.or_insert_with(|| page_hash(&self.texts[site as usize], &self.page(event))));
+        }
+        hashes
+    }
+}
+
+fn add_column<T: Copy>(cells: &mut [u64], column: &[T], cell: impl Fn(T) -> u64) {
+    for (cells, &entry) in cells.iter_mut().zip(column) {
+        *cells ^= cell(entry);
+    }
+}
