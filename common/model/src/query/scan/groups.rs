@@ -3,7 +3,6 @@
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::NO_ROW;
 use hashbrown::HashTable;
-use hashbrown::hash_table::Entry;
 
 /// Up to this many combinations per row, a plain table of all combinations finds the groups. It is faster than a hash table.
 const MAX_COMBINATIONS_PER_ROW: usize = 4;
@@ -45,7 +44,8 @@ impl Groups {
         let combinations = self.len * id_count;
         let old = std::mem::take(&mut self.keys);
         let width = self.width;
-        let mut new = NewGroups { old, width, keys: Vec::new(), len: 0 };
+        let keys = Vec::with_capacity(self.len * (width + 1));
+        let mut new = NewGroups { old, width, keys, len: 0 };
         let rows = self.of_row.iter_mut().zip(ids).filter(|(group, _)| **group != NO_ROW);
         if combinations <= MAX_COMBINATIONS_PER_ROW * ids.len() {
             let mut new_groups = vec![NO_ROW; combinations];
@@ -57,28 +57,21 @@ impl Groups {
                 *group = *slot;
             }
         } else {
-            let mut new_groups: HashTable<(u64, u32)> = HashTable::new();
-            // Events are sorted by URL, and so by the facts of their pages.
-            let mut last = (u64::MAX, NO_ROW);
+            // By group: its first id, and the new group of that. Most pages have one headline and one author, and need no hash.
+            let mut firsts = vec![(0, NO_ROW); self.len];
+            let mut others: HashTable<(u64, u32)> = HashTable::new();
             for (group, &id) in rows {
-                let key = u64::from(*group) << 32 | u64::from(id);
-                if key == last.0 {
-                    *group = last.1;
+                let first = &mut firsts[*group as usize];
+                if first.1 == NO_ROW {
+                    *first = (id, new.add(*group, id));
+                }
+                if first.0 == id {
+                    *group = first.1;
                     continue;
                 }
-                *group = match new_groups.entry(
-                    mix(key),
-                    |&(entry_key, _)| entry_key == key,
-                    |&(entry_key, _)| mix(entry_key),
-                ) {
-                    Entry::Occupied(entry) => entry.get().1,
-                    Entry::Vacant(vacant) => {
-                        let added = new.add(*group, id);
-                        vacant.insert((key, added));
-                        added
-                    }
-                };
-                last = (key, *group);
+                let key = u64::from(*group) << 32 | u64::from(id);
+                let entry = others.entry(mix(key), |&(other, _)| other == key, |&(other, _)| mix(other));
+                *group = entry.or_insert_with(|| (key, new.add(*group, id))).get().1;
             }
         }
         (self.keys, self.len, self.width) = (new.keys, new.len, width + 1);
@@ -116,8 +109,8 @@ struct NewGroups {
 
 impl NewGroups {
     fn add(&mut self, group: u32, id: u32) -> u32 {
-        self.keys.extend_from_slice(&self.old[group as usize * self.width..][..self.width]);
-        self.keys.push(id);
+        // Keys are too short for a call of `memcpy`.
+        self.keys.extend(self.old[group as usize * self.width..][..self.width].iter().copied().chain([id]));
         self.len += 1;
         self.len as u32 - 1
     }

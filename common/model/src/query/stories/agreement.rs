@@ -85,9 +85,15 @@ impl Agreement {
 
     /// Returns true if the views of some page disagree.
     pub fn has_disputes(&self) -> bool {
-        let Some((oldest, later)) = self.periods.split_first() else { return false };
-        oldest.pages.iter().any(|page| page.value.is_none())
-            || later.iter().flat_map(|days| days.pages.iter()).any(|page| self.value(page.hash).is_none())
+        self.periods.iter().enumerate().any(|(at, days)| {
+            days.pages.iter().any(|page| {
+                let Some(value) = days.text(page) else { return true };
+                // One earlier period is enough, because the others are compared with it, too.
+                let mut earlier =
+                    self.periods[..at].iter().filter_map(|days| Some(days.text(days.page(page.hash)?)));
+                earlier.next().is_some_and(|other| other != Some(value))
+            })
+        })
     }
 
     /// Returns true if some view has stated the fact for the page with this hash.
