@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "what cannot be here is a failed test")]
 
 mod batches;
+mod format_6;
 mod questions;
 mod summaries;
 
@@ -248,6 +249,52 @@ async fn totals_of_five_minutes_answer_for_any_part_of_a_day() {
             cold.expire_through(1).await;
         }
     }
+}
+
+#[tokio::test]
+async fn totals_of_five_minutes_answer_for_a_group_of_readers() {
+    let mut cold = ColdWorld::new("UTC", OldEvents::Anonymous).await;
+    cold.commit_day(0, 18_432, |at, event| {
+        event.site = SITES[0].to_owned();
+        event.time_ms = bucket(nth_day(0), [10, 11, 12, 18][at % 4]).time().as_unix_ms();
+        // Tablets are missing in some buckets, and must have no rows there.
+        let device = if at % 8 == 1 { "tablet" } else { ["mobile", "desktop", ""][at % 3] };
+        event.dimensions.insert("device", device.to_owned());
+    })
+    .await;
+    cold.compact().await;
+    let filter = |dimension: &str, values: &[&str]| v1::Filter {
+        dimension: dimension.to_owned(),
+        r#in: values.iter().map(|&value| value.to_owned()).collect(),
+        ..v1::Filter::default()
+    };
+    for (group_by, filters, measures, table) in [
+        ("", vec![filter("device", &["tablet"])], "views visitors sharers bytes", "totals by device"),
+        ("", vec![filter("device", &["mobile", ""])], "visitors views", "totals by device"),
+        ("", vec![filter("device", &["fridge"])], "views", "totals by device"),
+        ("device", vec![], "views visitors", "totals by device"),
+        ("device", vec![filter("device", &["desktop", "tablet"])], "sharers", "totals by device"),
+        ("device", vec![], "views load_ms.p95", "events"),
+        ("country", vec![], "views", "events"),
+        ("device", vec![filter("country", &["country2"])], "views", "events"),
+    ] {
+        for granularity in ["all", "1h", "5m"] {
+            let wire = v1::Query {
+                site: SITES[0].to_owned(),
+                from: bucket(nth_day(0), 11).time().to_string(),
+                to: bucket(nth_day(0), 30).time().to_string(),
+                granularity: granularity.to_owned(),
+                group_by: group_by.split_whitespace().map(str::to_owned).collect(),
+                measures: measures.split_whitespace().map(str::to_owned).collect(),
+                filters: filters.clone(),
+                ..v1::Query::default()
+            };
+            let query = question(&cold.world, wire);
+            cold.assert_answer(&query).await;
+            assert_eq!(ask(&cold.world, &query, Reading::Planned).await.1.from_tables, [table], "{query:?}");
+        }
+    }
+    cold.assert_verified().await;
 }
 
 #[tokio::test]

@@ -2,11 +2,12 @@
 //!
 //! Invariant: a scan asks for no other chunk.
 
-use super::footer::{Chunk, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
+use super::footer::{BucketsPlace, Chunk, EventColumn, FieldPart, IndexedSlice, SectionIndex, SummaryPlace};
 use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
 use super::request::Purpose;
 use super::slice::{KIND, URL};
 use super::stories;
+use super::totals::grouping::Grouping;
 use std::collections::BTreeSet;
 use tidemark_model::data::schema::Aggregate;
 use tidemark_model::data::schema::REVENUE;
@@ -110,25 +111,26 @@ impl ColdPlan {
     }
 
     fn add_chunks(&self, slice: &IndexedSlice, section_plan: SectionPlan, chunks: &mut BTreeSet<Chunk>) {
-        let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
-        let totals_chunk = |field: usize, measure: u8| {
-            slice
-                .sketches(self.footer.schema(), field, measure.into())
-                .unwrap_or(Chunk::Field(field as u8, FieldPart::Totals(measure)))
-        };
         match self.source(slice).filter(|source| self.reads(*source)) {
             None | Some(Source::Missing) => {}
-            Some(Source::SiteTotals) => chunks.extend(measures.map(Chunk::SiteTotals)),
-            Some(Source::BucketTotals) => chunks.extend(self.bucket_chunks(slice).unwrap_or_default()),
-            Some(Source::KeyTotals(field)) if section_plan.sums.is_some() => {
+            Some(Source::Totals(Grouping { field: Some(field), .. })) if section_plan.sums.is_some() => {
                 // The facts about visitors depend on the keys of each slice.
                 let keys = self.has(|aggregate| *aggregate == Aggregate::Unique).then_some(FieldPart::Keys);
+                let measures = self.measures.iter().filter_map(|measure| Some(measure.totals? as u8));
                 let parts = measures.map(FieldPart::Sums).chain([FieldPart::Texts, FieldPart::SummedKeys]);
                 chunks.extend(parts.chain(keys).map(|part| Chunk::Field(field as u8, part)));
             }
-            Some(Source::KeyTotals(field)) => {
+            Some(Source::Totals(grouping)) => {
                 chunks.extend(self.fields.iter().flat_map(|named| text_chunks(named.field)));
-                chunks.extend(measures.map(|measure| totals_chunk(field, measure)));
+                chunks.extend(
+                    slice
+                        .buckets(grouping.field)
+                        .filter(|_| grouping.by_bucket)
+                        .map(BucketsPlace::events_chunk),
+                );
+                let columns =
+                    self.measures.iter().filter_map(|measure| self.totals_column(slice, grouping, measure));
+                chunks.extend(columns.map(|column| column.chunk));
             }
             Some(Source::Events) if section_plan.reads_stories => {
                 chunks.extend(
@@ -147,10 +149,11 @@ impl ColdPlan {
                 columns.extend(self.only_span(slice).is_none().then_some(EventColumn::Bucket));
                 let at_best = SectionPlan { has_disjoint_keys: true, ..section_plan };
                 for measure in &self.measures {
-                    if let Some((field, totals)) =
-                        self.totals_beside_events(slice, at_best, measure).zip(measure.totals)
-                    {
-                        chunks.insert(totals_chunk(field, totals as u8));
+                    if let Some(field) = self.totals_beside_events(slice, at_best, measure) {
+                        chunks.extend(
+                            self.totals_column(slice, Grouping::by_key(field), measure)
+                                .map(|column| column.chunk),
+                        );
                     }
                     if self.totals_beside_events(slice, section_plan, measure).is_some() {
                         continue;

@@ -5,6 +5,7 @@
 
 use super::builder::LocalDay;
 use super::slice::{SliceHead, URL, Visitors, after_buckets, field_count, more_field};
+use super::totals::grouping::MAX_BUCKET_KEYS;
 use crate::format::{FormatError, SegmentError};
 use bytes::Bytes;
 use foldhash::fast::RandomState;
@@ -146,6 +147,12 @@ pub(super) struct SliceMessage {
     has_more: bool,
     #[prost(bool, tag = "19")]
     repeats_visitors: bool,
+    /// Fields with totals for each key and bucket, ascending.
+    #[prost(uint32, repeated, tag = "20")]
+    pub(super) bucket_fields: Vec<u32>,
+    /// See [`EventColumn::Bucket`].
+    #[prost(bool, tag = "21")]
+    pub(super) has_plain_buckets: bool,
 }
 
 impl SliceMessage {
@@ -216,16 +223,16 @@ pub(super) enum Chunk {
     Facts(u8),
     /// By measure: a row for each slice with totals.
     SiteTotals(u8),
-    /// For each slice with totals of buckets: the events of each bucket.
-    BucketEvents,
-    /// By measure: a count or sum for each of these buckets.
-    BucketSums(u8),
+    /// By field, or for the whole site. For each slice with such totals: the events of each key and bucket.
+    BucketEvents(Option<u8>),
+    /// By field and measure: a count or sum for each of these rows.
+    BucketSums(Option<u8>, u8),
     /// By field.
     Field(u8, FieldPart),
     /// By column, which `stories` describes.
     Stories(u8),
-    /// By measure, and by the position of a slice's first bucket among these: a row for each of its buckets.
-    BucketSketches(u8, u32),
+    /// By field, measure, and the position of a slice's first row among these: a sketch for each of its rows.
+    BucketSketches(Option<u8>, u8, u32),
     /// By field, measure, and the position of a slice among those with totals: a row for each key.
     KeySketches(u8, u8, u32),
     /// Column and block.
@@ -256,11 +263,12 @@ pub(super) enum FieldPart {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum EventColumn {
-    /// Hash or pseudonym of each visitor.
+    /// Hash or pseudonym of each visitor. See [`VisitorList`](super::section::VisitorList).
     List,
     /// 0: none. 1: the next number. Otherwise 2 plus the distance from the highest number so far.
     Visitor,
-    /// Distance from the bucket of the previous event, modulo the buckets of the slice.
+    /// Position of the bucket, if the slice has plain buckets. Otherwise its distance from that of the previous event, modulo the buckets of
+    /// the slice, which compresses better.
     Bucket,
     /// By field: the position of the event's key. For the URL: the number of events of each key.
     Key(u8),
@@ -288,14 +296,20 @@ impl Chunk {
             Self::Field(field, FieldPart::SummedKeys) => (10, field, 3),
             Self::Field(field, FieldPart::Sums(measure)) => (11, field, measure.into()),
             Self::Stories(column) => (12, column, 0),
-            Self::BucketEvents => (13, 0, 0),
-            Self::BucketSums(measure) => (13, measure, 1),
-            Self::BucketSketches(measure, first) => (14, measure, first),
+            Self::BucketEvents(_) => (13, 0, 0),
+            Self::BucketSums(_, measure) => (13, measure, 1),
+            Self::BucketSketches(_, measure, first) => (14, measure, first),
             Self::KeySketches(field, measure, nth) => (15, field, nth << u8::BITS | u32::from(measure)),
             Self::Rare(column) => return Self::Events(column, u32::MAX).number(),
         };
         debug_assert!(kind < 16, "a kind has four bits");
-        u64::from(part) << 12 | u64::from(position) << 4 | kind
+        let field = match self {
+            Self::BucketEvents(Some(field))
+            | Self::BucketSums(Some(field), _)
+            | Self::BucketSketches(Some(field), ..) => u64::from(field) + 1,
+            _ => 0,
+        };
+        field << 44 | u64::from(part) << 12 | u64::from(position) << 4 | kind
     }
 }
 
@@ -319,11 +333,12 @@ pub(super) struct IndexedSlice {
     pub(super) totals: Option<TotalsPlace>,
     pub(super) events: Option<EventsPlace>,
     pub(super) rare: Option<RarePlace>,
-    pub(super) buckets: Option<BucketsPlace>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct BucketsPlace {
+    /// Not set for the whole site.
+    pub(super) field: Option<usize>,
     pub(super) entries: Entries,
     pub(super) has_sketches: bool,
 }
@@ -341,6 +356,7 @@ pub(super) struct TotalsPlace {
     /// By field.
     pub(super) by_key: Vec<Entries>,
     pub(super) sketched_fields: Vec<u32>,
+    pub(super) by_bucket: Vec<BucketsPlace>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -349,6 +365,8 @@ pub(super) struct EventsPlace {
     block: Option<u32>,
     /// The block has only this slice, in packed columns.
     pub(super) is_packed: bool,
+    /// See [`EventColumn::Bucket`].
+    pub(super) has_plain_buckets: bool,
     pub(super) events: Entries,
     pub(super) urls: Entries,
     pub(super) list: Entries,
@@ -433,9 +451,29 @@ impl Lists {
         })
     }
 
+    fn place_buckets(&mut self, slice: &SliceMessage, head: &SliceHead) -> Option<Vec<BucketsPlace>> {
+        if !slice.bucket_fields.is_sorted_by(|a, b| a < b) {
+            return None;
+        }
+        let site = slice.has_bucket_sums.then_some(None);
+        let mut places = Vec::new();
+        for field in site.into_iter().chain(slice.bucket_fields.iter().map(|&field| Some(field as usize))) {
+            let keys = match field {
+                Some(field) => *slice.keys.get(field).filter(|&&keys| keys as usize <= MAX_BUCKET_KEYS)?,
+                None => 1,
+            };
+            let chunk = Chunk::BucketEvents(field.map(|field| field as u8));
+            let entries = self.append(chunk, (keys * head.bucket_count()) as usize);
+            places.push(BucketsPlace { field, entries, has_sketches: slice.has_bucket_sketches });
+        }
+        Some(places)
+    }
+
     fn place(&mut self, slice: &SliceMessage, fields: usize) -> Option<IndexedSlice> {
         let head = slice.head().filter(|_| slice.keys.len() == fields)?;
+        let by_bucket = self.place_buckets(slice, &head)?;
         let totals = slice.has_totals.then(|| TotalsPlace {
+            by_bucket,
             site: self.append(Chunk::SiteTotals(0), 1),
             by_key: self.by_field(FieldPart::Totals(0), &slice.keys),
             sketched_fields: slice.sketched_fields.clone(),
@@ -443,6 +481,7 @@ impl Lists {
         let events = slice.block.map(|block| EventsPlace {
             block: Some(block),
             is_packed: slice.is_packed,
+            has_plain_buckets: slice.has_plain_buckets,
             events: self.append(Chunk::Events(EventColumn::Bucket, block), head.events),
             urls: self.append(Chunk::Events(EventColumn::Key(0), block), slice.key_count(0)),
             list: self.append(Chunk::Events(EventColumn::List, block), head.visitors.listed()),
@@ -451,12 +490,8 @@ impl Lists {
             let events = self.append(Chunk::Rare(EventColumn::Bucket), slice.rare_events as usize);
             RarePlace {
                 common_kinds: slice.common_kinds.clone(),
-                place: EventsPlace { events, ..EventsPlace::default() },
+                place: EventsPlace { events, has_plain_buckets: true, ..EventsPlace::default() },
             }
-        });
-        let buckets = slice.has_bucket_sums.then(|| BucketsPlace {
-            entries: self.append(Chunk::BucketEvents, head.bucket_count() as usize),
-            has_sketches: slice.has_bucket_sketches,
         });
         let facts = self.append(Chunk::Facts(0), slice.fact_rows as usize);
         Some(IndexedSlice {
@@ -467,7 +502,6 @@ impl Lists {
             totals,
             events,
             rare,
-            buckets,
         })
     }
 }

@@ -83,8 +83,7 @@ pub fn read_slices(footer: &ColdFooter, file: &Bytes) -> Option<u64> {
             section.visits(position).ok()?;
             let slice = section.slice(position).ok()?;
             if slice.inconsistency(footer.schema()).is_some()
-                || section.bucket_inconsistency(position, &slice).ok()?.is_some()
-                || section.sketch_inconsistency(position, &slice).ok()?.is_some()
+                || section.totals_inconsistency(position, &slice).ok()?.is_some()
                 || section.rare_inconsistency(position, &slice).ok()?.is_some()
             {
                 return None;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! file:     a section for each site, then the footer
-//! section:  facts, totals of the site, sums of its buckets | for the URL and each dimension: texts, summary, keys, totals | stories
+//! section:  facts, totals of the site, sums by bucket | for the URL and each dimension: texts, summary, keys, totals | stories
 //!           | sketches of buckets and keys | columns of events, in blocks | copies of rare events
 //! ```
 //!

@@ -1,15 +1,15 @@
 //! Planner: chooses for each slice the smallest table that has the answer.
 //!
-//! Totals have the answer if all of the slice is in one span, and the request names at most one of URL and dimensions. By URL and by dimension they
-//! have no percentiles, and sketches of visitors only for large slices and few values.
-//! They know neither kinds nor measures outside the table's schema. Events have every answer.
+//! Totals have the answer if the request names at most one of URL and dimensions, and the slice has its measures in the [grouping](Grouping) of that
+//! field. A request that divides the slice needs a grouping by bucket. By URL and by dimension there are no percentiles.
+//! Totals know neither kinds nor measures outside the table's schema. Events have every answer.
 //! If only some measures need them, the others still come from totals. If only rare kinds matter, the copies of their events stand for all events.
-//! A request that divides a slice and names no field reads the totals of its buckets.
 
-use super::footer::{Chunk, ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
+use super::footer::{ColdFooter, EventsPlace, IndexedSlice, SectionIndex};
 use super::request::{ColdRequest, Purpose};
 use super::slice::{DIMENSIONS, KIND, URL, Visitors, has_totals, more_field};
 use super::stories::{BYLINE, VIEW};
+use super::totals::grouping::{Grouping, TotalsColumn};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,11 +28,7 @@ use tidemark_model::query::{Field, Predicate};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    SiteTotals,
-    /// Totals of the whole site by bucket.
-    BucketTotals,
-    /// Totals by this field.
-    KeyTotals(usize),
+    Totals(Grouping),
     Events,
     /// The site keeps totals only, and these do not have the answer.
     Missing,
@@ -41,7 +37,7 @@ pub(super) enum Source {
 impl Source {
     /// Returns whether its rows cannot be divided by shard.
     pub(super) const fn lacks_shards(self) -> bool {
-        matches!(self, Self::SiteTotals | Self::BucketTotals | Self::KeyTotals(1..))
+        matches!(self, Self::Totals(grouping) if grouping.lacks_shards())
     }
 }
 
@@ -214,8 +210,8 @@ impl ColdPlan {
         let source =
             only(index.slices.iter().filter(|slice| slice.totals.is_some()).map(|slice| self.source(slice)));
         let whole = match (span, source) {
-            (Some(_), Some(Source::KeyTotals(field))) if self.request.purpose != Purpose::Export => {
-                Some(field)
+            (Some(_), Some(Source::Totals(grouping))) if self.request.purpose != Purpose::Export => {
+                grouping.field
             }
             _ => None,
         };
@@ -318,7 +314,7 @@ impl ColdPlan {
         }
         if self.request.purpose == Purpose::Export && slice.events.is_none() {
             let has_start = self.span_of(slice.head.first).is_some() && slice.totals.is_some();
-            return has_start.then_some(Source::KeyTotals(URL));
+            return has_start.then_some(Source::Totals(Grouping::by_key(URL)));
         }
         let can_share = self.request.shards.is_none() || self.request.shares_totals;
         Some(match self.totals_with_answer(slice) {
@@ -392,30 +388,36 @@ impl ColdPlan {
         if slice.totals.is_none() || self.request.purpose == Purpose::Export || self.hides_some(slice) {
             return None;
         }
+        let named = match self.fields.as_slice() {
+            [] => None,
+            [only] if has_totals(only.field, self.footer.schema()) => Some(only),
+            _ => return None,
+        };
         if self.only_span(slice).is_none() {
-            return self.bucket_chunks(slice).map(|_| Source::BucketTotals);
+            let grouping = Grouping::by_bucket(named.map(|named| named.field));
+            let has_measures = slice.buckets(grouping.field).is_some()
+                && self.measures.iter().all(|measure| self.totals_column(slice, grouping, measure).is_some());
+            return has_measures.then_some(Source::Totals(grouping));
         }
         // Without events, a later measure of the schema is empty, and the others still have their totals.
         let mut without_totals = self.measures.iter().filter(|measure| measure.totals.is_none());
         if without_totals.any(|measure| slice.events.is_some() || is_ad_hoc(&measure.definition.name)) {
             return None;
         }
-        let named = match self.fields.as_slice() {
-            [] => return Some(Source::SiteTotals),
-            [only] if has_totals(only.field, self.footer.schema()) => only,
-            _ => return None,
-        };
+        let Some(named) = named else { return Some(Source::Totals(Grouping::SITE)) };
         let mut with_totals = self.measures.iter().filter(|measure| measure.totals.is_some());
         with_totals
             .all(|measure| self.adds_up(slice, named, &measure.definition.aggregate, false))
-            .then_some(Source::KeyTotals(named.field))
+            .then_some(Source::Totals(Grouping::by_key(named.field)))
     }
 
-    /// Returns the chunks with the totals of a slice's buckets, if these have the answer.
-    pub(super) fn bucket_chunks(&self, slice: &IndexedSlice) -> Option<Vec<Chunk>> {
-        let place = slice.buckets.as_ref().filter(|_| self.fields.is_empty())?;
-        let measures = self.measures.iter().map(|measure| place.chunk(self.footer.schema(), measure.totals?));
-        measures.chain([Some(Chunk::BucketEvents)]).collect()
+    pub(super) fn totals_column<'s>(
+        &self,
+        slice: &'s IndexedSlice,
+        grouping: Grouping,
+        measure: &PlannedMeasure,
+    ) -> Option<TotalsColumn<'s>> {
+        slice.totals_column(self.footer.schema(), grouping, measure.totals?)
     }
 
     /// Returns the field whose totals have a measure, although other measures need the events of the slice.

@@ -1,6 +1,6 @@
 //! Adds up the events and totals of a cold table, into a frame for each span.
 
-pub(super) mod event_rows;
+mod event_rows;
 mod events;
 mod filters;
 mod own_values;
@@ -14,6 +14,7 @@ use super::footer::{IndexedSlice, SectionIndex};
 use super::plan::{ColdPlan, PageNames, SectionPlan, Source};
 use super::section::SectionReader;
 use super::slice::{DIMENSIONS, URL, Visitors, made_up_hash};
+use super::totals::grouping::Grouping;
 use crate::day::DayStart;
 use crate::format::SegmentError;
 use filters::{PassingTexts, SharedFilters};
@@ -246,15 +247,13 @@ impl SiteScan<'_, '_> {
         output.lacks_more |= slice.head.lacks_more;
         let facts = &mut output.rows.facts;
         self.note(slice, source, facts)?;
-        match (source, &slice.totals) {
+        match source {
             _ if !plan.reads(source) => {}
-            (Source::SiteTotals, Some(place)) => self.add_site_totals(slice, place)?,
-            (Source::BucketTotals, _) => self.add_bucket_totals(slice)?,
-            (Source::KeyTotals(_), _) if self.section_plan.sums.is_some() => {}
-            (Source::KeyTotals(field), Some(place)) => self.add_key_totals(slice, place, field)?,
-            (Source::Events, _) if lacks_pages || self.section_plan.reads_stories => {}
-            (Source::Events, _) => facts.rows_scanned += self.add_events(slice)? as u64,
-            _ => facts.note_gap_with(Cause::WholeDaysOnly, format!(
+            Source::Totals(_) if self.section_plan.sums.is_some() => {}
+            Source::Totals(grouping) => self.add_totals(slice, grouping)?,
+            Source::Events if lacks_pages || self.section_plan.reads_stories => {}
+            Source::Events => facts.rows_scanned += self.add_events(slice)? as u64,
+            Source::Missing => facts.note_gap_with(Cause::WholeDaysOnly, format!(
                 "{} keeps only totals of {}: ask for whole days, by URL or by one dimension, and for percentiles of the whole site only, all by their names in the schema",
                 self.site,
                 DayStart::of(slice.head.first).to_string().get(..7).unwrap_or_default(),
@@ -342,14 +341,16 @@ impl SiteScan<'_, '_> {
     ) -> Result<(), SegmentError> {
         let dimensions = self.plan.footer.schema().dimensions();
         let table = match source {
-            Source::SiteTotals | Source::BucketTotals => "totals".to_owned(),
-            Source::KeyTotals(URL) => "totals by url".to_owned(),
-            Source::KeyTotals(field) => format!("totals by {}", dimensions[field - DIMENSIONS]),
+            Source::Totals(Grouping { field: None, .. }) => "totals".to_owned(),
+            Source::Totals(Grouping { field: Some(URL), .. }) => "totals by url".to_owned(),
+            Source::Totals(Grouping { field: Some(field), .. }) => {
+                format!("totals by {}", dimensions[field - DIMENSIONS])
+            }
             Source::Events => "events".to_owned(),
             Source::Missing => return Ok(()),
         };
         facts.from_tables.insert(table);
-        if let Source::KeyTotals(field) = source
+        if let Source::Totals(Grouping { field: Some(field), by_bucket: false }) = source
             && self.plan.reads(source)
             && !slice.has_sketches(field)
             && self.adds_visitors_of_lists(slice, field)?

@@ -3,8 +3,10 @@
 #[cfg(test)]
 mod tests;
 mod texts;
+mod visitors;
 
 pub(super) use texts::{TEXTS_PER_PART, Texts};
+pub(super) use visitors::VisitorList;
 
 use super::codec::{Decoder, plain_bytes};
 use super::column::{Column, PackedColumn};
@@ -61,6 +63,8 @@ pub(crate) struct SectionReader {
     /// By [`slot`]: the running sums that were computed last.
     sums: HashMap<Chunk, (Entries, SharedList)>,
     merged_facts: (Entries, SiteFacts),
+    /// The one that was read last.
+    list: (Entries, VisitorList),
     /// Size of all chunks so far, after decompression.
     pub(super) decoded_bytes: u64,
     /// Decoded chunks of the whole section. Scans reserve the blocks of events, and the sketches of buckets and keys.
@@ -109,6 +113,7 @@ impl SectionReader {
             packed: HashMap::default(),
             sums: HashMap::default(),
             merged_facts: Default::default(),
+            list: Default::default(),
             decoded_bytes: 0,
             memory: MemoryMeter::default(),
         })
@@ -160,7 +165,7 @@ impl SectionReader {
             *first = bucket.min(*first);
             *last = bucket.max(*last);
         }
-        let list = self.list(place)?.to_wide();
+        let list = self.list(place)?.to_vec();
         let visits = list.iter().zip(&offsets[1..]);
         Ok(visits
             .map(|(&hash, &(first, last))| (hash, slice.head.bucket_at(first), slice.head.bucket_at(last)))
@@ -178,7 +183,7 @@ impl SectionReader {
         let Some(place) = slice.events.as_ref().filter(|_| slice.head.has_hashes()) else {
             return Ok(BTreeSet::new());
         };
-        let Some(listed) = self.list(place)?.to_wide().iter().position(|&hash| hash == visitor) else {
+        let Some(listed) = self.list(place)?.to_vec().iter().position(|&hash| hash == visitor) else {
             return Ok(BTreeSet::new());
         };
         let buckets = self.buckets(slice, place)?;
@@ -209,7 +214,7 @@ impl SectionReader {
             keys,
             bucket: self.buckets(slice, place)?.to_vec(),
             visitor: self.visitors(slice, place)?,
-            list: self.list(place)?.to_wide(),
+            list: self.list(place)?.to_vec(),
             values,
         })
     }
@@ -342,8 +347,9 @@ impl SectionReader {
         row: &Entries,
     ) -> Result<MeasureColumn, SegmentError> {
         if !self.site_totals.contains_key(&measure) {
+            let chunk = Chunk::SiteTotals(measure as u8);
             let column =
-                self.measure_column(Chunk::SiteTotals(measure as u8), measure, self.index.lengths[row.list])?;
+                self.measure_column(chunk, &self.bytes(chunk)?, measure, self.index.lengths[row.list])?;
             self.site_totals.insert(measure, column);
         }
         Ok(self.site_totals[&measure].pick(&[row.range.start as u32]))
@@ -353,14 +359,15 @@ impl SectionReader {
     pub(super) fn measure_column(
         &mut self,
         chunk: Chunk,
+        bytes: &[u8],
         measure: usize,
         rows: usize,
     ) -> Result<MeasureColumn, SegmentError> {
-        let bytes = self.reserved_bytes(chunk)?;
+        self.reserve_decoded(chunk, bytes)?;
         let aggregate = &self.footer.schema().measures()[measure].aggregate;
         let wire = self
             .decoder
-            .bytes(&bytes)
+            .bytes(bytes)
             .ok()
             .and_then(|bytes| v1::MeasureColumn::decode(Bytes::from(bytes)).ok());
         let column = wire.and_then(|wire| MeasureColumn::from_wire(wire, aggregate, rows));
@@ -421,10 +428,12 @@ impl SectionReader {
         place: &EventsPlace,
     ) -> Result<SharedList, SegmentError> {
         let count = slice.head.bucket_count();
-        let distances = self.column(place, EventColumn::Bucket)?;
+        let column = self.column(place, EventColumn::Bucket)?;
         self.sums(place.chunk(EventColumn::Bucket), &place.events, NO_BUCKET, || {
-            let mut buckets =
-                distances.to_narrow().filter(|distances| are_below(distances, count as usize))?;
+            let mut buckets = column.to_narrow().filter(|numbers| are_below(numbers, count as usize))?;
+            if place.has_plain_buckets {
+                return Some(buckets);
+            }
             let mut offset = 0;
             for bucket in &mut buckets {
                 offset += *bucket;
@@ -451,11 +460,6 @@ impl SectionReader {
         }
         is_valid &= slice.head.visitors.can_be(highest as usize);
         if is_valid { Ok(numbers) } else { Err(self.invalid(NO_VISITOR)) }
-    }
-
-    /// Returns the hash or pseudonym of each visitor.
-    pub(super) fn list(&mut self, place: &EventsPlace) -> Result<Numbers, SegmentError> {
-        self.numbers(place.chunk(EventColumn::List), &place.list)
     }
 
     /// Returns a column that has a number for each event.
@@ -497,7 +501,8 @@ impl SectionReader {
     pub(super) fn numbers(&mut self, chunk: Chunk, entries: &Entries) -> Result<Numbers, SegmentError> {
         let slot = slot(chunk);
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
-            let bytes = self.reserved_bytes(chunk)?;
+            let bytes = self.bytes(chunk)?;
+            self.reserve_decoded(chunk, &bytes)?;
             let numbers = self.decoder.numbers(bytes, self.index.lengths[entries.list]);
             self.numbers
                 .insert(slot, (chunk, numbers.map_err(|error| error.unreadable(self.footer.path()))?));
@@ -505,14 +510,13 @@ impl SectionReader {
         Ok(self.numbers[&slot].1.part(entries.range.clone()))
     }
 
-    /// Returns a chunk, and reserves the memory for decoding it.
-    fn reserved_bytes(&mut self, chunk: Chunk) -> Result<Bytes, SegmentError> {
-        let bytes = self.bytes(chunk)?;
-        let size = self.count_decoded(&bytes);
+    /// Reserves the memory for decoding a chunk.
+    fn reserve_decoded(&mut self, chunk: Chunk, bytes: &[u8]) -> Result<(), SegmentError> {
+        let size = self.count_decoded(bytes);
         if !matches!(chunk, Chunk::Events(..) | Chunk::BucketSketches(..) | Chunk::KeySketches(..)) {
             self.reserve(size)?;
         }
-        Ok(bytes)
+        Ok(())
     }
 
     /// Returns the size of bytes that are about to be decompressed.
@@ -528,7 +532,7 @@ impl SectionReader {
             .map_err(|Stopped| SegmentError::Stopped { path: self.footer.path().to_owned() })
     }
 
-    fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
+    pub(super) fn bytes(&self, chunk: Chunk) -> Result<Bytes, SegmentError> {
         let Some((range, checksum)) = self.index.place(chunk) else { return Ok(Bytes::new()) };
         match checksum {
             Some(checksum) => self.parts.verified(range, *checksum, "a chunk"),

@@ -1,11 +1,13 @@
 //! Totals of a slice: of the whole site, by URL, and by each single dimension.
 
-pub(super) mod buckets;
-pub(super) mod visitors;
+pub(super) mod grouping;
+pub(super) mod optional;
 
+use super::numbers::gather;
 use super::slice::{Events, KIND, Slice, URL, Visitors, has_totals};
 use foldhash::fast::RandomState;
 use std::collections::HashMap;
+use std::ops::Range;
 use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::events::event::OTHER_REQUEST;
 use tidemark_model::data::frames::measure::distribution::Distribution;
@@ -69,6 +71,69 @@ fn counts_with_marks(measure: &Measure, kind: &str) -> bool {
     if adds_up || measure.event_kind.is_some() { measure.counts(kind) } else { kind != OTHER_REQUEST }
 }
 
+/// Inputs of a measure in the events of a slice.
+struct Inputs<'a> {
+    events: &'a Events,
+    aggregate: &'a Aggregate,
+    /// By key of the kind.
+    is_counted: Vec<bool>,
+    /// Not set if the measure reads no value.
+    values: Option<&'a [u64]>,
+    /// Number of events; 0 if none of them has an input. Most sites lack the kinds or values of most measures.
+    len: usize,
+}
+
+impl<'a> Inputs<'a> {
+    fn new(
+        slice: &Slice,
+        events: &'a Events,
+        schema: &Schema,
+        measure: &'a Measure,
+        counts: KindRule,
+    ) -> Self {
+        let is_counted = Vec::from_iter(slice.keys[KIND].iter().map(|kind| counts(measure, kind)));
+        let value = measure.aggregate.value().and_then(|name| schema.value_index(name));
+        let values = value.map(|value| &events.values[value][..]);
+        let is_unused = !is_counted.contains(&true) || values.is_some_and(<[u64]>::is_empty);
+        let len = if is_unused { 0 } else { slice.head.events };
+        Self { events, aggregate: &measure.aggregate, is_counted, values, len }
+    }
+
+    /// Lists those of some events that add to the measure, each with its amount, its value or the hash of its visitor.
+    fn read(&self, events: Range<usize>, batch: &mut Vec<(usize, u64)>) {
+        match (self.aggregate, self.values) {
+            // A value is stored plus one, so that 0 means none.
+            (Aggregate::Distribution(_), Some(values)) => {
+                self.list(events, batch, |event| (values[event] > 0, values[event].wrapping_sub(1)))
+            }
+            (_, Some(values)) => {
+                self.list(events, batch, |event| (values[event] > 1, values[event].wrapping_sub(1)))
+            }
+            (Aggregate::Count, None) => self.list(events, batch, |_| (true, 1)),
+            (_, None) => self.list(events, batch, |event| {
+                (self.events.visitor[event] != 0, self.events.listed_visitor(event))
+            }),
+        }
+    }
+
+    /// `input` tells if an event has an input, and returns it. The loop has no branch on that, which the processor cannot predict.
+    fn list(
+        &self,
+        events: Range<usize>,
+        batch: &mut Vec<(usize, u64)>,
+        input: impl Fn(usize) -> (bool, u64),
+    ) {
+        batch.resize(events.len(), (0, 0));
+        let mut len = 0;
+        for event in events {
+            let (is_set, input) = input(event);
+            batch[len] = (event, input);
+            len += usize::from(is_set & self.is_counted[self.events.key(KIND, event)]);
+        }
+        batch.truncate(len);
+    }
+}
+
 struct Adder<'a> {
     counts: KindRule,
     slice: &'a Slice,
@@ -80,29 +145,23 @@ struct Adder<'a> {
 
 impl Adder<'_> {
     fn totals(&self, measure: &Measure) -> MeasureTotals {
-        let counts: Vec<bool> =
-            self.slice.keys[KIND].iter().map(|kind| (self.counts)(measure, kind)).collect();
-        let is_counted = |event: &usize| counts[self.events.key(KIND, *event)];
-        let value =
-            self.schema.values().iter().position(|name| Some(name.as_str()) == measure.aggregate.value());
-        // Most sites lack the kinds or values of most measures.
-        let is_unused =
-            !counts.contains(&true) || value.is_some_and(|value| self.events.values[value].is_empty());
-        let len = if is_unused { 0 } else { self.slice.head.events };
-        // A value is stored plus one, so that 0 means none. A count adds up the value 1.
-        let amount =
-            |event: usize| value.map_or(Some(1), |value| self.events.values[value][event].checked_sub(1));
-        let amounts = (0..len).filter(is_counted).filter_map(|event| Some((event, amount(event)?)));
+        let inputs = Inputs::new(self.slice, self.events, self.schema, measure, self.counts);
         match measure.aggregate {
-            Aggregate::Count | Aggregate::Sum(_) => self.sums(amounts.filter(|&(_, amount)| amount > 0)),
+            Aggregate::Count | Aggregate::Sum(_) => self.sums(&inputs),
             Aggregate::Moments(_) => unreachable!("no file stores moments"),
             Aggregate::Unique | Aggregate::Active => {
-                let events = self.by_visitor[..len].iter().map(|&event| event as usize).filter(is_counted);
-                self.visitors(&events.filter(|&event| self.events.visitor[event] != 0).collect::<Vec<_>>())
+                let mut events = self.by_visitor[..inputs.len].to_vec();
+                events.retain(|&event| {
+                    self.events.visitor[event as usize] != 0
+                        && inputs.is_counted[self.events.key(KIND, event as usize)]
+                });
+                self.visitors(&events)
             }
             Aggregate::Distribution(_) => {
                 let mut distribution = Distribution::default();
-                distribution.record_all(amounts.map(|(_, amount)| amount).collect());
+                let mut values = Vec::new();
+                inputs.read(0..inputs.len, &mut values);
+                distribution.record_all(values.into_iter().map(|(_, value)| value).collect());
                 MeasureTotals {
                     site: MeasureColumn::Distributions(vec![distribution]),
                     by_key: self.by_key(0, |_, _| {}),
@@ -126,11 +185,12 @@ impl Adder<'_> {
     }
 
     /// Adds up the amounts of some events.
-    fn sums(&self, mut amounts: impl Iterator<Item = (usize, u64)>) -> MeasureTotals {
+    fn sums(&self, amounts: &Inputs<'_>) -> MeasureTotals {
         let mut all = 0_u64;
         let mut by_key = self.by_key(0, |_, _| {});
-        let mut batch = Vec::from_iter(amounts.by_ref().take(BATCH_EVENTS));
-        while !batch.is_empty() {
+        let mut batch = Vec::new();
+        for first in (0..amounts.len).step_by(BATCH_EVENTS) {
+            amounts.read(first..amounts.len.min(first + BATCH_EVENTS), &mut batch);
             all = batch.iter().fold(all, |sum, &(_, amount)| sum.saturating_add(amount));
             for (field, (sums, keys)) in by_key.iter_mut().zip(&self.events.keys).enumerate() {
                 match &mut sums[..] {
@@ -139,15 +199,13 @@ impl Adder<'_> {
                     sums => add_by_key(&batch, keys, sums),
                 }
             }
-            batch.clear();
-            batch.extend(amounts.by_ref().take(BATCH_EVENTS));
         }
         MeasureTotals { site: MeasureColumn::Integers(vec![all]), by_key }
     }
 
     /// Counts the visitors of events that are sorted by visitor.
-    fn visitors(&self, events: &[usize]) -> MeasureTotals {
-        let visitors: Vec<u32> = events.iter().map(|&event| self.events.visitor[event]).collect();
+    fn visitors(&self, events: &[u32]) -> MeasureTotals {
+        let visitors: Vec<u32> = events.iter().map(|&event| self.events.visitor[event as usize]).collect();
         let mut distinct = visitors.clone();
         distinct.dedup();
         let all = distinct.len() as u64;
@@ -163,11 +221,13 @@ impl Adder<'_> {
             let has_salts =
                 field == URL && self.slice.keys[URL].iter().any(|page| unsalted_url(page).is_some());
             let rows = if has_salts { self.first_pages() } else { (0..counts.len()).collect() };
-            let keys = &self.events.keys[field];
             let mut last_visitor = vec![0; counts.len()];
-            for (&event, &visitor) in events.iter().zip(&visitors) {
-                let row = rows[keys[event] as usize];
-                counts[row] += u64::from(std::mem::replace(&mut last_visitor[row], visitor) != visitor);
+            for (events, visitors) in events.chunks(BATCH_EVENTS).zip(visitors.chunks(BATCH_EVENTS)) {
+                // In a loop of their own, the cache misses of these lookups overlap.
+                for (key, &visitor) in gather(&self.events.keys[field], events).into_iter().zip(visitors) {
+                    let row = rows[key as usize];
+                    counts[row] += u64::from(std::mem::replace(&mut last_visitor[row], visitor) != visitor);
+                }
             }
         });
         MeasureTotals { site: MeasureColumn::Uniques(vec![site]), by_key }

@@ -7,12 +7,12 @@ use super::footer::{
     SliceMessage, SummaryMessage,
 };
 use super::rare::RareEvents;
-use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts};
+use super::section::{COUNTED, DUPLICATE, LATE, NEWEST, REJECTED, TEXTS_PER_PART, Texts, VisitorList};
 use super::slice::{Events, KIND, Slice, URL, field_count, has_totals};
 use super::stories::{StoryCounter, VIEW, encode_column, publication_field};
 use super::summary::{NAMES_PER_SLICE, Summary};
-use super::totals::buckets::BucketTotals;
-use super::totals::visitors::{sketched_fields, sketches};
+use super::totals::grouping::pack_sets;
+use super::totals::optional::{OptionalTotals, is_busy};
 use super::totals::{TOTALS_FROM_EVENTS, Totals};
 use crate::format::{EncodedSegment, WriteError};
 use prost::Message as _;
@@ -223,6 +223,7 @@ impl SectionWriter {
         let keys = slice.keys.iter().map(|keys| keys.len() as u32).collect();
         let mut message = SliceMessage::new(&slice.head, keys, fact_rows, block, slice.totals.is_some());
         message.is_packed = is_packed;
+        message.has_plain_buckets = is_packed;
         if let Some(rare) = RareEvents::choose(slice) {
             message.common_kinds = rare.common_kinds;
             message.rare_events = rare.len as u32;
@@ -230,17 +231,16 @@ impl SectionWriter {
                 self.chunk(Chunk::Rare(column)).extend(numbers);
             }
         }
-        if let Some(totals) = BucketTotals::choose(slice, schema) {
-            message.has_bucket_sums = true;
-            message.has_bucket_sketches = totals.has_sketches;
-            self.push_bucket_totals(totals, encoder)?;
-        }
-        message.sketched_fields = sketched_fields(slice, schema);
-        for &field in &message.sketched_fields {
-            for (measure, column) in sketches(slice, schema, field as usize) {
-                let chunk = Chunk::KeySketches(field as u8, measure as u8, self.site_total_rows - 1);
-                self.encoded.insert(chunk, encoder.bytes(&column.to_wire().encode_to_vec())?);
+        for totals in OptionalTotals::choose(slice, schema) {
+            match (totals.grouping.by_bucket, totals.grouping.field) {
+                (true, Some(field)) => message.bucket_fields.push(field as u32),
+                (true, None) => {
+                    message.has_bucket_sums = true;
+                    message.has_bucket_sketches = is_busy(&slice.head);
+                }
+                (false, field) => message.sketched_fields.extend(field.map(|field| field as u32)),
             }
+            self.push_optional_totals(totals, encoder)?;
         }
         self.slices.push(message);
         if is_packed {
@@ -303,16 +303,31 @@ impl SectionWriter {
         self.site_total_rows += 1;
     }
 
-    fn push_bucket_totals(&mut self, totals: BucketTotals, encoder: &mut Encoder) -> Result<(), WriteError> {
-        let first = self.chunk(Chunk::BucketEvents).len() as u32;
-        self.chunk(Chunk::BucketEvents).extend(totals.events);
+    fn push_optional_totals(
+        &mut self,
+        totals: OptionalTotals,
+        encoder: &mut Encoder,
+    ) -> Result<(), WriteError> {
+        let field = totals.grouping.field.map(|field| field as u8);
+        let mut first_row = 0;
+        if totals.grouping.by_bucket {
+            first_row = self.chunk(Chunk::BucketEvents(field)).len() as u32;
+            self.chunk(Chunk::BucketEvents(field)).extend(totals.events);
+        }
         for (measure, column) in totals.measures {
-            if let MeasureColumn::Integers(sums) = column {
-                self.chunk(Chunk::BucketSums(measure as u8)).extend(sums);
-            } else {
-                let bytes = encoder.bytes(&column.to_wire().encode_to_vec())?;
-                self.encoded.insert(Chunk::BucketSketches(measure as u8, first), bytes);
-            }
+            let bytes = match column {
+                MeasureColumn::Integers(sums) => {
+                    self.chunk(Chunk::BucketSums(field, measure as u8)).extend(sums);
+                    continue;
+                }
+                MeasureColumn::Uniques(sets) => pack_sets(&sets),
+                column => encoder.bytes(&column.to_wire().encode_to_vec())?,
+            };
+            let chunk = match field.filter(|_| !totals.grouping.by_bucket) {
+                Some(field) => Chunk::KeySketches(field, measure as u8, self.site_total_rows - 1),
+                None => Chunk::BucketSketches(field, measure as u8, first_row),
+            };
+            self.encoded.insert(chunk, bytes);
         }
         Ok(())
     }
@@ -329,7 +344,11 @@ impl SectionWriter {
             runs[events.key(URL, event)] += 1;
         }
         self.chunk(chunk(EventColumn::Key(URL as u8))).extend(runs);
-        self.chunk(chunk(EventColumn::List)).extend(&events.list);
+        if is_packed && !events.list.is_empty() {
+            self.encoded.insert(chunk(EventColumn::List), VisitorList::encode(&events.list));
+        } else {
+            self.chunk(chunk(EventColumn::List)).extend(&events.list);
+        }
 
         let mut highest = 0;
         self.chunk(chunk(EventColumn::Visitor)).extend(events.visitor.iter().map(|&number| match number {
@@ -343,10 +362,13 @@ impl SectionWriter {
         }));
         let buckets = slice.head.bucket_count();
         let mut previous = 0;
-        let distance = |&bucket: &u32| {
-            u64::from((bucket + buckets - std::mem::replace(&mut previous, bucket)) % buckets)
-        };
-        self.chunk(chunk(EventColumn::Bucket)).extend(events.bucket.iter().map(distance));
+        self.chunk(chunk(EventColumn::Bucket)).extend(events.bucket.iter().map(|&bucket| {
+            u64::from(if is_packed {
+                bucket
+            } else {
+                (bucket + buckets - std::mem::replace(&mut previous, bucket)) % buckets
+            })
+        }));
 
         for (field, keys) in events.keys.iter().enumerate().skip(URL + 1).filter(|(_, keys)| !keys.is_empty())
         {

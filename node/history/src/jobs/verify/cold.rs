@@ -33,13 +33,9 @@ pub(super) async fn verify_table(
                 report.cold_events += head.events as u64;
                 let slice = section.slice(position)?;
                 let of_copies = section.rare_inconsistency(position, &slice)?;
-                let of_buckets = section.bucket_inconsistency(position, &slice)?;
-                let of_sketches = section.sketch_inconsistency(position, &slice)?;
-                if let Some(stored) = slice.inconsistency(&schema).or(of_summary
-                    .or(of_copies)
-                    .or(of_buckets)
-                    .or(of_sketches)
-                    .map(str::to_owned))
+                let of_totals = section.totals_inconsistency(position, &slice)?;
+                if let Some(stored) =
+                    slice.inconsistency(&schema).or(of_summary.or(of_copies).or(of_totals).map(str::to_owned))
                 {
                     let day = ComparedPart::Day(DayStart::of(head.first));
                     report.add(

@@ -10,6 +10,7 @@
 //! Sources: Flajolet et al., "HyperLogLog" (2007), for the registers; Ertl, "New cardinality estimation algorithms
 //! for HyperLogLog sketches" (2017), algorithm 6, for the estimate, which needs no bias tables and no threshold.
 
+mod packed;
 mod pending;
 
 pub use pending::PendingHashes;

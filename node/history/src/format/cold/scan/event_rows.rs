@@ -6,14 +6,15 @@ use tidemark_model::data::allowance::MemoryMeter;
 use tidemark_model::data::frames::measure::NO_ROW;
 use tidemark_model::data::frames::measure::distribution::Distribution;
 use tidemark_model::data::frames::measure::moments::{Moments, VisitorPart};
-use tidemark_model::data::frames::measure::unique::{PendingHashes, Unique};
+use tidemark_model::data::frames::measure::unique::{EXACT_MAX, PendingHashes, Unique};
 
 /// Events per row from which visitors are gathered by row first. A set that takes them one by one sorts them several times.
 const MANY_EVENTS_PER_ROW: usize = 16;
 /// Adjacent events of one row from which their values are recorded together.
 const LONG_RUN: usize = 1_024;
+const LONG_RUN_OF_VISITORS: usize = 8 * EXACT_MAX;
 
-pub(crate) enum EventRows {
+pub(super) enum EventRows {
     /// Each row, which may be [`NO_ROW`], has a number of adjacent events.
     Runs { rows: Vec<u32>, counts: Vec<u32> },
     /// The row of each event, or [`NO_ROW`], which is beyond all rows.
@@ -21,7 +22,7 @@ pub(crate) enum EventRows {
 }
 
 impl EventRows {
-    pub(crate) fn count(&self, sums: &mut [u64]) {
+    pub(super) fn count(&self, sums: &mut [u64]) {
         match self {
             Self::Runs { rows, counts } => {
                 add_amounts(rows, counts.iter().map(|&count| u64::from(count)), sums)
@@ -30,7 +31,7 @@ impl EventRows {
         }
     }
 
-    pub(crate) fn add_values(&self, values: &[u64], sums: &mut [u64]) {
+    pub(super) fn add_values(&self, values: &[u64], sums: &mut [u64]) {
         let amounts = values.iter().map(|plus_one| plus_one.saturating_sub(1));
         match self {
             Self::Runs { rows, counts } => add_amounts(rows, split(values, counts).map(add_up), sums),
@@ -38,7 +39,7 @@ impl EventRows {
         }
     }
 
-    pub(crate) fn record_values(
+    pub(super) fn record_values(
         &self,
         values: &[u64],
         distributions: &mut [Distribution],
@@ -52,7 +53,7 @@ impl EventRows {
     }
 
     /// A cold table knows only the bucket of an event, so all offsets are 0.
-    pub(crate) fn record_moments(
+    pub(super) fn record_moments(
         &self,
         visitors: &[u64],
         part: VisitorPart,
@@ -78,7 +79,7 @@ impl EventRows {
         }
     }
 
-    pub(crate) fn add_visitors(&self, hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
+    pub(super) fn add_visitors(&self, hashes: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
         match self {
             Self::Runs { rows, counts } => {
                 for (&row, run) in rows.iter().zip(split(hashes, counts)).filter(|(row, _)| **row != NO_ROW) {
@@ -121,13 +122,19 @@ fn record(run: &[u64], distribution: &mut Distribution) {
 }
 
 fn add_visitors_to_row(row: u32, run: &[u64], sets: &mut [Unique], pending: &mut PendingHashes) {
-    if run.len() >= MANY_EVENTS_PER_ROW {
-        let mut hashes = run.to_vec();
-        hashes.retain(|&hash| hash != 0);
-        pending.insert_all(sets, row, hashes);
-    } else {
-        for &hash in run.iter().filter(|&&hash| hash != 0) {
-            pending.insert(sets, row, hash);
+    // After its first hashes, a large set takes the others without a copy.
+    for hashes in run.chunks(LONG_RUN_OF_VISITORS) {
+        let hashes = hashes.iter().copied().filter(|&hash| hash != 0);
+        if let set @ Unique::Registers(_) = &mut sets[row as usize] {
+            for hash in hashes {
+                set.insert(hash);
+            }
+        } else if run.len() >= MANY_EVENTS_PER_ROW {
+            pending.insert_all(sets, row, hashes.collect());
+        } else {
+            for hash in hashes {
+                pending.insert(sets, row, hash);
+            }
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::format::cold::footer::IndexedSlice;
 use crate::format::cold::numbers::gather;
 use crate::format::cold::request::Span;
 use crate::format::cold::slice::{KIND, URL};
+use crate::format::cold::totals::grouping::Grouping;
 use foldhash::fast::RandomState;
 use std::collections::{BTreeMap, HashSet};
 use tidemark_model::data::frames::measure::{MeasureColumn, NO_ROW};
@@ -37,8 +38,8 @@ impl SiteScan<'_, '_> {
         let section_plan = self.section_plan;
         let totals_field =
             plan.measures.iter().find_map(|measure| plan.totals_beside_events(slice, section_plan, measure));
-        if let (Some(field), Some(totals)) = (totals_field, &slice.totals) {
-            self.add_key_totals(slice, totals, field)?;
+        if let Some(field) = totals_field {
+            self.add_totals(slice, Grouping::by_key(field))?;
         }
         let mut kinds = self.group_kinds(slice)?;
         // Events that no measure reads only add rows.

@@ -218,13 +218,15 @@ impl<'a> Selection<'a> {
             }
         }
         if with_buckets {
-            // An event stores its distance from the bucket of the one before.
             let count = self.slice.head.bucket_count();
             let mut changes = near.clone();
-            let distances = section.column(self.place, EventColumn::Bucket)?;
-            distances
-                .retain(&mut changes, &Vec::from_iter(1..count), count as usize)
-                .ok_or_else(|| section.invalid(NO_BUCKET))?;
+            let column = section.column(self.place, EventColumn::Bucket)?;
+            let retained = if self.place.has_plain_buckets {
+                column.retain_changes(&mut changes)
+            } else {
+                column.retain(&mut changes, &Vec::from_iter(1..count), count as usize)
+            };
+            retained.ok_or_else(|| section.invalid(NO_BUCKET))?;
             starts.unite(&changes);
         }
         starts.intersect(&near);
@@ -233,17 +235,12 @@ impl<'a> Selection<'a> {
 
     /// Returns the position of each event's bucket.
     fn buckets_at(&self, events: &[u32], section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
-        let count = self.slice.head.bucket_count();
-        let buckets = match section.column(self.place, EventColumn::Bucket)? {
-            copies if self.place.is_rare() => {
-                copies.gather_narrow(events).filter(|buckets| are_below(buckets, count as usize))
-            }
-            Column::Packed(distances) if events.len() <= self.place.events.range.len() / 2 => {
-                distances.sums_modulo(events, count)
-            }
-            _ => Some(gather(&section.buckets(self.slice, self.place)?, events)),
-        };
-        buckets.ok_or_else(|| section.invalid(NO_BUCKET))
+        if !self.place.has_plain_buckets {
+            return Ok(gather(&section.buckets(self.slice, self.place)?, events));
+        }
+        let buckets = section.column(self.place, EventColumn::Bucket)?.gather_narrow(events);
+        let count = self.slice.head.bucket_count() as usize;
+        buckets.filter(|buckets| are_below(buckets, count)).ok_or_else(|| section.invalid(NO_BUCKET))
     }
 
     /// Returns a value of each event plus one, or 0; nothing if no event of the slice has the value.
@@ -277,14 +274,10 @@ impl<'a> Selection<'a> {
             });
         }
         let numbers = self.visitor_numbers(section)?;
-        let list = section.list(self.place)?;
-        if self.len < form.listed() / 2 {
-            let entries: Vec<u32> = numbers.iter().map(|number| number.saturating_sub(1)).collect();
-            let hashes = list.gather(&entries).into_iter().zip(numbers);
-            return Ok(hashes.map(|(hash, number)| if number == 0 { 0 } else { hash }).collect());
-        }
-        let list = list.to_wide();
-        Ok(numbers.into_iter().map(|number| form.hash(number, &list)).collect())
+        Ok(match form {
+            Visitors::Numbers(_) => numbers.into_iter().map(|number| form.hash(number, &[])).collect(),
+            Visitors::Hashes(_) | Visitors::Pseudonyms(_) => section.list(self.place)?.hashes(&numbers),
+        })
     }
 
     fn visitor_numbers(&self, section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
