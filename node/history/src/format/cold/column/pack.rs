@@ -26,7 +26,7 @@ pub(in crate::format::cold) fn pack(numbers: &[u64]) -> Vec<u8> {
         let start = stripes.len();
         write_stripe(numbers, &mut stripes);
         encode_varint((stripes.len() - start) as u64, &mut chunk);
-        encode_varint(0, &mut chunk);
+        encode_varint(numbers.iter().copied().fold(0, u64::wrapping_add), &mut chunk);
         encode_varint(numbers.iter().filter(|&&number| number == 1).count() as u64, &mut chunk);
     }
     [chunk, stripes, vec![0; size_of::<u64>()]].concat()

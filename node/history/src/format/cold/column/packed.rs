@@ -1,16 +1,17 @@
 //! A packed column: scans read it as it is stored, and only the stripes that have selected events.
 //!
 //! ```text
-//! column:  0 | for each stripe, as varints: its size, a number that readers skip, and its count of the number 1 | stripes | 8 bytes of padding
+//! column:  0 | for each stripe, as varints: its size, its sum, and its count of the number 1 | stripes | 8 bytes of padding
 //! ```
 //!
-//! The visitor of an event depends on all events before it. The counts stand for those of earlier stripes.
+//! The visitor of an event depends on all events before it, and so does its bucket in a part of format 6. The sums and counts stand for those of earlier stripes.
 
-use super::stripe::{Marks, STRIPE, Stripe};
+use super::stripe::{Marks, STRIPE, Stripe, mark};
 use crate::format::cold::bitmap::{Bitmap, WORD, has_any};
 use crate::format::cold::codec::IN_PARTS;
 use bytes::Bytes;
 use prost::encoding::decode_varint;
+use std::ops::Range;
 
 /// Positions in a stripe from which unpacking all of it is faster.
 const MANY_POSITIONS: usize = STRIPE / 3;
@@ -19,6 +20,7 @@ const MANY_POSITIONS: usize = STRIPE / 3;
 #[derive(Clone, Copy, Default)]
 struct Before {
     bytes: usize,
+    sum: u64,
     ones: u32,
 }
 
@@ -39,7 +41,7 @@ impl PackedColumn {
         for _ in 0..len.div_ceil(STRIPE) {
             before.push(all);
             all.bytes += next((chunk.len() - all.bytes) as u64)? as usize;
-            next(u64::MAX)?;
+            all.sum = all.sum.wrapping_add(next(u64::MAX)?);
             all.ones += next(STRIPE as u64)? as u32;
         }
         (all.bytes + size_of::<u64>() == rest.len()).then(|| Self {
@@ -129,6 +131,60 @@ impl PackedColumn {
             counts.extend(positions.iter().map(|&at| before + ones.through(at as usize % STRIPE) as u32));
         }
         Some(counts)
+    }
+
+    /// Returns the remainder of the sum up to and including each position.
+    pub(in crate::format::cold) fn sums_modulo(&self, positions: &[u32], modulus: u32) -> Option<Vec<u32>> {
+        let mut remainders = Vec::with_capacity(positions.len());
+        let mut sums = [0; STRIPE];
+        let mut reader = Stripe::empty();
+        for (stripe, positions) in by_stripe(positions) {
+            reader.load(self.bytes_from(stripe))?.unpack(&mut sums);
+            let mut sum = self.before[stripe].sum;
+            for number in &mut sums {
+                sum = sum.wrapping_add(*number);
+                *number = sum;
+            }
+            // A division is slow, and a busy page has many events before its sums pass the next multiple.
+            let mut multiple = 0;
+            remainders.extend(positions.iter().map(|&at| {
+                let sum = sums[at as usize % STRIPE];
+                if sum.wrapping_sub(multiple) >= u64::from(modulus) {
+                    multiple = sum - sum % u64::from(modulus);
+                }
+                sum.wrapping_sub(multiple) as u32
+            }));
+        }
+        Some(remainders)
+    }
+
+    /// Keeps the events whose [remainders](Self::sums_modulo) are in a range. Each number must be below the modulus.
+    pub(in crate::format::cold) fn retain_sums(
+        &self,
+        events: &mut Bitmap,
+        wanted: &Range<u32>,
+        modulus: u32,
+    ) -> Option<()> {
+        let modulus = u64::from(modulus);
+        let mut numbers = [0; STRIPE];
+        let mut reader = Stripe::empty();
+        for (stripe, events) in selected_stripes(events) {
+            reader.load(self.bytes_from(stripe))?.unpack(&mut numbers);
+            let numbers = &mut numbers[..STRIPE.min(self.len - stripe * STRIPE)];
+            let mut sum = self.before[stripe].sum % modulus;
+            for number in &mut *numbers {
+                sum += Some(*number).filter(|&number| number < modulus)?;
+                sum = sum.min(sum.wrapping_sub(modulus));
+                *number = sum;
+            }
+            for (events, passing) in events
+                .iter_mut()
+                .zip(mark(numbers, |sum| (wanted.start <= sum as u32) & ((sum as u32) < wanted.end)))
+            {
+                *events &= passing;
+            }
+        }
+        Some(())
     }
 
     pub(super) fn retain_changes(&self, events: &mut Bitmap) -> Option<()> {

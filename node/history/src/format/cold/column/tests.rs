@@ -45,6 +45,15 @@ fn assert_reads(column: &PackedColumn, numbers: &[u64], events: &Bitmap) {
     };
     assert_eq!(column.gather(&positions, |number| number as u32), running(|_, number| number));
     assert_eq!(column.count_ones(&positions), running(|ones, number| ones + u32::from(number == 1)));
+    assert_eq!(column.sums_modulo(&positions, 288), running(|sum, number| (sum + number) % 288));
+
+    let mut in_time = events.clone();
+    column.retain_sums(&mut in_time, &(3..90), KEYS as u32).unwrap();
+    let sums = positions.iter().zip(running(|sum, number| (sum + number) % KEYS as u32).unwrap());
+    assert_eq!(
+        in_time.positions(),
+        Vec::from_iter(sums.filter(|(_, sum)| (3..90).contains(sum)).map(|(&at, _)| at))
+    );
 
     let mut counts = vec![0; KEYS];
     for &at in &positions {
@@ -143,6 +152,7 @@ fn no_changed_byte_causes_a_panic() {
                 assert!(
                     column.count(&events, KEYS).is_none_or(|counts| counts.iter().sum::<u32>() == LEN as u32)
                 );
+                column.retain_sums(&mut events.clone(), &(1..9), 288);
                 column.retain_changes(&mut events.clone());
                 column.retain(&mut events, &[1], KEYS);
             }

@@ -7,6 +7,7 @@ use crate::format::SegmentError;
 use crate::format::ShardSet;
 use crate::format::cold::Span;
 use crate::format::cold::bitmap::Bitmap;
+use crate::format::cold::column::Column;
 use crate::format::cold::footer::{EventColumn, EventsPlace, IndexedSlice};
 use crate::format::cold::plan::ColdPlan;
 use crate::format::cold::section::{NO_BUCKET, NO_KEY, NO_VALUE};
@@ -261,17 +262,18 @@ impl SiteScan<'_, '_> {
             Condition::Without(hidden) => {
                 events.subtract(&self.find_hidden(events.clone(), hidden, slice, place)?)
             }
-            Condition::Buckets(buckets) if place.has_plain_buckets => {
-                let column = self.section.column(place, EventColumn::Bucket)?;
-                column
+            Condition::Buckets(buckets) => match self.section.column(place, EventColumn::Bucket)? {
+                column if place.has_plain_buckets => column
                     .retain(events, &Vec::from_iter(buckets.clone()), count)
-                    .ok_or_else(|| self.section.invalid(NO_BUCKET))?;
-            }
-            Condition::Buckets(buckets) => {
-                events.intersect(&Bitmap::from_values(&self.section.buckets(slice, place)?, |at| {
-                    buckets.contains(&at)
-                }));
-            }
+                    .ok_or_else(|| self.section.invalid(NO_BUCKET))?,
+                Column::Packed(distances) => distances
+                    .retain_sums(events, buckets, count as u32)
+                    .ok_or_else(|| self.section.invalid(NO_BUCKET))?,
+                Column::Planes(_) => events
+                    .intersect(&Bitmap::from_values(&self.section.buckets(slice, place)?, |at| {
+                        buckets.contains(&at)
+                    })),
+            },
         }
         Ok(())
     }

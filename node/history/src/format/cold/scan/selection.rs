@@ -235,12 +235,17 @@ impl<'a> Selection<'a> {
 
     /// Returns the position of each event's bucket.
     fn buckets_at(&self, events: &[u32], section: &mut SectionReader) -> Result<Vec<u32>, SegmentError> {
-        if !self.place.has_plain_buckets {
-            return Ok(gather(&section.buckets(self.slice, self.place)?, events));
-        }
-        let buckets = section.column(self.place, EventColumn::Bucket)?.gather_narrow(events);
-        let count = self.slice.head.bucket_count() as usize;
-        buckets.filter(|buckets| are_below(buckets, count)).ok_or_else(|| section.invalid(NO_BUCKET))
+        let count = self.slice.head.bucket_count();
+        let buckets = match section.column(self.place, EventColumn::Bucket)? {
+            column if self.place.has_plain_buckets => {
+                column.gather_narrow(events).filter(|buckets| are_below(buckets, count as usize))
+            }
+            Column::Packed(distances) if events.len() <= self.place.events.range.len() / 2 => {
+                distances.sums_modulo(events, count)
+            }
+            _ => Some(gather(&section.buckets(self.slice, self.place)?, events)),
+        };
+        buckets.ok_or_else(|| section.invalid(NO_BUCKET))
     }
 
     /// Returns a value of each event plus one, or 0; nothing if no event of the slice has the value.

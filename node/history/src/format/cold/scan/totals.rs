@@ -50,7 +50,7 @@ impl SiteScan<'_, '_> {
                 self.choose_keys(span, field, &keys, &columns)?
             }
         };
-        self.add_columns(&rows, &columns, Some(slice).filter(|_| plan.request.purpose == Purpose::Export))
+        self.add_columns(&rows, &columns, (plan.request.purpose == Purpose::Export).then_some(slice))
     }
 
     /// Adds the sums of the summary, if they stand for the totals of all slices.
