@@ -9,6 +9,8 @@ use tidemark_proto::v1;
 use tidemark_server::work;
 use tokio::sync::Mutex;
 
+type Flushes<T> = BTreeMap<FlushId, T>;
+
 /// Reader of archived blocks.
 #[derive(Debug, Default)]
 pub struct ArchiveReader(UnreadFlushes<ArchivedBlocks>);
@@ -29,7 +31,7 @@ impl ArchiveReader {
 
 /// Path of the last table, and its unread flushes. So a day is decoded once if it is read in order.
 #[derive(Debug)]
-pub(crate) struct UnreadFlushes<T>(Mutex<(String, BTreeMap<FlushId, T>)>);
+pub(crate) struct UnreadFlushes<T>(Mutex<(String, Flushes<T>)>);
 
 impl<T> Default for UnreadFlushes<T> {
     fn default() -> Self {
@@ -43,7 +45,7 @@ impl<T: Send + 'static> UnreadFlushes<T> {
         &self,
         raw: &v1::Segment,
         fetch: impl Future<Output = Result<Bytes, E>>,
-        divide: fn(StoredTable, &str) -> Result<BTreeMap<FlushId, T>, SegmentError>,
+        divide: fn(StoredTable, &str) -> Result<Flushes<T>, SegmentError>,
     ) -> Result<T, E> {
         let segment = raw.clone();
         let lacks_flush = || SegmentError::Unreadable {

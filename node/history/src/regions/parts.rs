@@ -15,10 +15,9 @@ use std::sync::Arc;
 use tidemark_model::cluster::region::SiteBindings;
 use tidemark_model::data::blocks::block::{BlockError, BlockId, DecodedBlock};
 use tidemark_model::data::blocks::coverage::Coverage;
-use tidemark_model::data::blocks::sharding::ShardId;
+use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::blocks::slice::BlockPart;
 use tidemark_model::data::frames::shard::ShardRules;
-use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
 use tidemark_proto::v1;
 use tidemark_server::work;
@@ -65,7 +64,7 @@ impl WantedParts {
         &self,
         flushed: ArchivedBlocks,
         bindings: &SiteBindings,
-        rules: &ShardRules,
+        shards: ShardCount,
     ) -> Result<Vec<SharedPart>, BlockError> {
         let mut parts = Vec::new();
         let mut decoded = DecodedBlock::default();
@@ -73,7 +72,7 @@ impl WantedParts {
         for block in flushed.blocks {
             let start = end;
             end += u64::from(block.event_count);
-            if !self.contains(BlockId::of(&block, rules.shards)?) {
+            if !self.contains(BlockId::of(&block, shards)?) {
                 continue;
             }
             let forgotten = flushed.forgotten.range(start..end).map(|position| (position - start) as u32);
@@ -81,7 +80,7 @@ impl WantedParts {
                 parts.push(SharedPart { block, forgotten: forgotten.collect() });
                 continue;
             }
-            decoded.read(&block, rules.shards)?;
+            decoded.read(&block, shards)?;
             let mut part = BlockPart::whole(&decoded);
             bindings.remove_bound(&decoded, &mut part);
             let forgotten =
@@ -107,9 +106,9 @@ pub async fn shared_parts(
     bindings: SiteBindings,
 ) -> Result<Vec<SharedPart>, JobError> {
     let flushed = archive.read(segment, context.segments().get(&segment.path)).await?;
-    let rules = context.loader.rules(&Arc::<Schema>::default());
+    let shards = context.segments().shards;
     let bucket = wanted.bucket;
-    let select = move || wanted.select(flushed, &bindings, &rules);
+    let select = move || wanted.select(flushed, &bindings, shards);
     work::run_on_own_thread(select).await.map_err(|source| JobError::Block { bucket, source })
 }
 

@@ -135,6 +135,12 @@ async fn changed_facts_are_found_but_for_repeated_events() {
 }
 
 #[tokio::test]
+async fn a_block_that_was_sealed_long_before_its_events_is_found() {
+    let (_, report) = changed(&crowd()[..40], |_, flush| flush.raw[0].sealed_at_ms = 0).await;
+    assert_eq!(report.different, 1, "{:#?}", report.differences);
+}
+
+#[tokio::test]
 async fn an_extra_block_and_a_lost_one_are_found() {
     let (_, report) = changed(&some_events(), |_, flush| {
         let mut extra = flush.raw[0].clone();

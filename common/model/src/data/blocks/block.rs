@@ -376,9 +376,8 @@ impl DecodedBlock {
         column(columns.kind, len, "kinds")?
             .read_ids(len, texts, &mut self.kind)
             .ok_or(BlockError::Malformed("kinds"))?;
-        let is_kind = |kind: u32| (1..=MAX_KIND_BYTES).contains(&self.text(kind).len());
         // Each run of one kind is checked once.
-        if !self.kind.chunk_by(|a, b| a == b).all(|run| is_kind(run[0])) {
+        if !self.kind.chunk_by(|a, b| a == b).all(|run| is_kind(self.text(run[0]))) {
             return Err(BlockError::Malformed("kinds"));
         }
         column(columns.visitor, len, "visitors")?.read_into(len, &mut self.visitor);
@@ -422,11 +421,8 @@ impl DecodedBlock {
         }
         self.rejected.clear();
         for wire in rejected {
-            let bucket = BucketStart::from_unix_seconds(wire.bucket_start_s).ok_or(error.clone())?;
+            let bucket = rejected_bucket(&wire).ok_or(error.clone())?;
             let reason = wire.reason();
-            if reason == v1::Reason::Unspecified || wire.site.len() > MAX_SITE_BYTES {
-                return Err(error);
-            }
             self.rejected.push(RejectedEvents { site: wire.site, bucket, reason, events: wire.events });
         }
         Ok(())
@@ -437,8 +433,18 @@ impl DecodedBlock {
     }
 }
 
+pub(super) fn is_kind(text: &str) -> bool {
+    (1..=MAX_KIND_BYTES).contains(&text.len())
+}
+
+/// Returns the bucket of rejected events; `None` if their entry is malformed.
+pub(super) fn rejected_bucket(wire: &v1::Rejected) -> Option<BucketStart> {
+    BucketStart::from_unix_seconds(wire.bucket_start_s)
+        .filter(|_| wire.reason() != v1::Reason::Unspecified && wire.site.len() <= MAX_SITE_BYTES)
+}
+
 /// Returns true if a site is written as [`site_spelling`] returns it.
-fn is_spelling(site: &str) -> bool {
+pub(super) fn is_spelling(site: &str) -> bool {
     let is_host_name = (1..=MAX_SITE_BYTES).contains(&site.len())
         && site.bytes().fold(true, |all, byte| all & matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-'));
     is_host_name || site_spelling(site).is_ok_and(|canonical| canonical == site)

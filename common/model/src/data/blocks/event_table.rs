@@ -13,12 +13,14 @@ pub use builder::EventTableBuilder;
 pub use hashes::TableHashes;
 pub use more::MoreObject;
 
-use crate::data::blocks::block::ProducerId;
+use crate::data::blocks::block::{ProducerId, is_too_large};
+use crate::data::events::event::TimeRules;
 use crate::data::schema::Schema;
 use crate::data::time::{BucketStart, EventTime};
 use crate::data::web::canonical::is_same_site;
 use crate::data::web::visits::is_mark;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tidemark_proto::v1;
 
 const UNKNOWN: u32 = u32::MAX;
@@ -92,6 +94,52 @@ impl EventTable {
         for column in numbers {
             select(column, events);
         }
+    }
+
+    /// Returns a table of some blocks and their events, with only the texts that these use.
+    #[must_use]
+    pub fn excerpt(&self, blocks: Range<usize>, events: Range<usize>) -> Self {
+        let mut texts = vec![String::new()];
+        let mut ids = vec![UNKNOWN; self.texts.len()];
+        ids[..self.texts.len().min(1)].fill(0);
+        let mut copy_texts = |column: &Vec<u32>| {
+            let copy = |&text: &u32| {
+                if ids[text as usize] == UNKNOWN {
+                    ids[text as usize] = texts.len() as u32;
+                    texts.push(self.texts[text as usize].clone());
+                }
+                ids[text as usize]
+            };
+            Vec::from_iter(column.get(events.clone()).unwrap_or_default().iter().map(copy))
+        };
+        let copy_numbers = |column: &Vec<u64>| column.get(events.clone()).unwrap_or_default().to_vec();
+        Self {
+            site: copy_texts(&self.site),
+            url: copy_texts(&self.url),
+            salt: copy_numbers(&self.salt),
+            time_ms: self.time_ms[events.clone()].to_vec(),
+            kind: copy_texts(&self.kind),
+            visitor: copy_numbers(&self.visitor),
+            dimensions: self.dimensions.iter().map(&mut copy_texts).collect(),
+            values: self.values.iter().map(copy_numbers).collect(),
+            more: copy_texts(&self.more),
+            properties: copy_texts(&self.properties),
+            blocks: self.blocks[blocks].to_vec(),
+            texts,
+        }
+    }
+
+    /// Returns true if counting would reject an event, for its time or for a value of the schema.
+    pub fn has_uncountable_event(&self) -> bool {
+        let mut times = self.time_ms.iter().map(|&time| EventTime::from_unix_ms(time));
+        let has_wrong_time = |block: &TableBlock| {
+            let sealed_at = EventTime::from_unix_ms(block.sealed_at_ms);
+            times
+                .by_ref()
+                .take(block.events as usize)
+                .any(|time| TimeRules::ANY_AGE.check(time, sealed_at).is_err())
+        };
+        self.blocks.iter().any(has_wrong_time) || self.values.iter().flatten().copied().any(is_too_large)
     }
 
     /// Removes the events at these positions from their blocks.

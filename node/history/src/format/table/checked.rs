@@ -1,51 +1,48 @@
 //! Compares the events of a table with the checksums of the acknowledged ones.
 
-use super::{FlushId, StoredTable};
+use super::{FlushId, Origin, StoredTable};
 use crate::format::{FormatError, SegmentError};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::blocks::event_table::{EventTable, TableBlock, TableHashes};
+use tidemark_model::data::blocks::event_table::{EventTable, TableHashes};
 use tidemark_model::data::schema::Schema;
 
-/// Events of a flush that match their checksum. The flushes of a table share its columns.
+/// Events of a flush that match their checksum.
 #[derive(Debug)]
 pub(crate) struct CheckedFlush {
-    shared: Arc<(StoredTable, TableHashes)>,
-    blocks: Range<usize>,
-    /// Positions in the [`table`](Self::table).
-    pub(crate) events: Range<usize>,
-}
-
-impl CheckedFlush {
-    pub(crate) fn table(&self) -> &EventTable {
-        &self.shared.0.events
-    }
-
-    pub(crate) fn schema(&self) -> &Schema {
-        &self.shared.0.schema
-    }
-
-    pub(crate) fn hashes(&self) -> &TableHashes {
-        &self.shared.1
-    }
-
-    pub(crate) fn blocks(&self) -> &[TableBlock] {
-        &self.table().blocks[self.blocks.clone()]
-    }
+    pub(crate) schema: Arc<Schema>,
+    pub(crate) table: EventTable,
+    pub(crate) hashes: TableHashes,
 }
 
 impl StoredTable {
     /// Returns the flushes of the table. `path` names it in errors.
     pub(crate) fn into_flushes(self, path: &str) -> Result<BTreeMap<FlushId, CheckedFlush>, SegmentError> {
+        let unreadable = |what: &'static str| FormatError::from(what).unreadable(path);
         let hashes = self.check(path)?;
-        let shared = Arc::new((self, hashes));
+        // No checksum covers the time at which a block was sealed.
+        if self.events.has_uncountable_event() {
+            return Err(unreadable("it has an event that no node would count"));
+        }
+        if let [Origin { flush, .. }] = self.origins[..] {
+            return Ok(BTreeMap::from([(
+                flush,
+                CheckedFlush { schema: self.schema, table: self.events, hashes },
+            )]));
+        }
+        drop(hashes);
+        // Copies, so that a small flush keeps no large table in memory.
         let mut flushes = BTreeMap::new();
         let mut blocks = 0..0;
-        for (origin, events) in shared.0.origins.iter().zip(shared.0.event_ranges()) {
+        for (origin, events) in self.origins.iter().zip(self.event_ranges()) {
             blocks = blocks.end..blocks.end + origin.blocks;
-            let flush = CheckedFlush { shared: Arc::clone(&shared), blocks: blocks.clone(), events };
-            flushes.entry(origin.flush).or_insert(flush);
+            let table = self.events.excerpt(blocks.clone(), events);
+            let hashes = table.hashes(&self.schema).map_err(unreadable)?;
+            flushes.entry(origin.flush).or_insert(CheckedFlush {
+                schema: Arc::clone(&self.schema),
+                table,
+                hashes,
+            });
         }
         Ok(flushes)
     }

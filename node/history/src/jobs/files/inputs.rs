@@ -9,12 +9,9 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 use tidemark_model::data::blocks::sharding::ShardId;
-use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::frames::rows::{FactsRow, SegmentRows};
-use tidemark_model::data::frames::shard::ShardRules;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
 use tidemark_model::owner::copies::hide_rows;
@@ -192,16 +189,6 @@ impl InputLoader {
             LoadedPart { of_days: input.footer.has_day_rows(), buckets, facts: named(&rows) }
         })
         .await)
-    }
-
-    /// Returns the rules for recounting archived blocks. They accept events of any age, because the first count has checked
-    /// it.
-    pub(crate) fn rules(&self, schema: &Arc<Schema>) -> ShardRules {
-        ShardRules {
-            schema: Arc::clone(schema),
-            shards: self.segment_store.shards,
-            times: TimeRules { accept_late: Duration::MAX, ..TimeRules::default() },
-        }
     }
 }
 

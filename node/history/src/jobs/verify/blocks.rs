@@ -27,7 +27,7 @@ use tidemark_server::work;
 
 /// Number of buckets that are compared at once.
 const PARALLEL: usize = 3;
-/// A bucket is large if so many of its size would exceed the rows in memory. Its blocks and their recount take far more than rows.
+/// A bucket is large if so many of its size would exceed the rows in memory. Its raw events and their recount take far more than rows.
 const SMALL_BUCKETS_AT_ONCE: u64 = 16;
 
 impl Verifier {
@@ -102,7 +102,7 @@ impl Verifier {
         let flush = self.load_flush(&UnreadFlushes::default(), table).await?;
         let shards = self.loader.segment_store.shards;
         let mut coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
-        for block in flush.blocks() {
+        for block in &flush.table.blocks {
             if let Some(shard) = shards.shard(block.shard) {
                 coverage.entry(shard).or_default().insert(block.producer, block.seq);
             }

@@ -77,7 +77,7 @@ impl BucketCheck {
     fn compare_blocks(&self, report: &mut VerifyReport) {
         let at = ComparedPart::Bucket(self.bucket);
         let mut raw_coverage: BTreeMap<ShardId, Coverage> = BTreeMap::new();
-        for block in self.raw.iter().flat_map(CheckedFlush::blocks) {
+        for block in self.raw.iter().flat_map(|flush| &flush.table.blocks) {
             report.blocks += 1;
             let Some(shard) = self.shards.shard(block.shard) else {
                 let stored = format!("a block of shard {}", block.shard);

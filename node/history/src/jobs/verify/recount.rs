@@ -1,6 +1,6 @@
 //! Recounts raw events, and compares the result with stored rows.
 //!
-//! The two sides have their rows in different orders, and their texts under different ids. Sorting them would compare 35 columns. So each text
+//! The two sides have their rows in different orders, and their texts under different ids. Sorting them would compare every dimension. So each text
 //! is hashed once, and the hashes of a page and its dimensions together name a row. If two rows get the same name, they are compared as one.
 
 use super::compare::{Cell, FactsBySite};
@@ -123,8 +123,8 @@ impl RowComparison<'_> {
     fn place_raw(&self, keys: &mut Keys) -> Vec<u32> {
         let mut rows = Vec::new();
         for (source, flush) in (0..).zip(self.raw) {
-            let table = flush.table();
-            for (at, key) in flush.events.clone().zip(self.raw_keys(flush)) {
+            let table = &flush.table;
+            for (at, key) in self.raw_keys(flush).into_iter().enumerate() {
                 if !self.includes(&table.texts[table.site[at] as usize]) {
                     rows.push(NO_ROW);
                     continue;
@@ -158,28 +158,23 @@ impl RowComparison<'_> {
     }
 
     fn raw_keys(&self, flush: &CheckedFlush) -> Vec<u64> {
-        let table = flush.table();
-        let hashes = flush.hashes();
-        let buckets = table.time_ms[flush.events.clone()]
-            .iter()
-            .map(|&time| BucketStart::containing(EventTime::from_unix_ms(time)));
+        let table = &flush.table;
+        let buckets =
+            table.time_ms.iter().map(|&time| BucketStart::containing(EventTime::from_unix_ms(time)));
         let mut keys = Vec::from_iter(
-            hashes.pages[flush.events.clone()]
-                .iter()
-                .zip(buckets)
-                .map(|(&page, bucket)| page_key(page, bucket)),
+            flush.hashes.pages.iter().zip(buckets).map(|(&page, bucket)| page_key(page, bucket)),
         );
         for name in self.schema.dimensions() {
             let cell = dimension_cell(name);
-            let Some(at) = flush.schema().dimension_index(name) else {
+            let Some(at) = flush.schema.dimension_index(name) else {
                 let cells = read_more(flush, |more| {
                     cell(hash_text(counted(&more.dimension(name).unwrap_or_default())))
                 });
                 add_cells(&mut keys, cells.into_iter());
                 continue;
             };
-            let texts = table.dimensions[at].get(flush.events.clone()).unwrap_or_default();
-            add_cells(&mut keys, texts.iter().map(|&text| cell(hashes.counted_texts[text as usize])));
+            let texts = &table.dimensions[at];
+            add_cells(&mut keys, texts.iter().map(|&text| cell(flush.hashes.counted_texts[text as usize])));
         }
         keys
     }
@@ -190,27 +185,25 @@ impl RowComparison<'_> {
         let mut kind_ids = Vec::new();
         let mut visitors = Vec::new();
         for flush in self.raw {
-            let table = flush.table();
-            for &kind in &table.kind[flush.events.clone()] {
+            let table = &flush.table;
+            for &kind in &table.kind {
                 kind_ids.push(
                     kinds.intern_hashed(
                         &table.texts[kind as usize],
-                        flush.hashes().counted_texts[kind as usize],
+                        flush.hashes.counted_texts[kind as usize],
                     ),
                 );
             }
-            visitors.extend_from_slice(&table.visitor[flush.events.clone()]);
+            visitors.extend_from_slice(&table.visitor);
         }
         let mut events = MeasuredEvents::new(Arc::clone(self.schema), kinds, &kind_ids);
         events.set_visitors(visitors);
         for (position, name) in self.schema.values().iter().enumerate() {
             let mut values = Vec::with_capacity(kind_ids.len());
             for flush in self.raw {
-                let end = values.len() + flush.events.len();
-                match flush.schema().value_index(name) {
-                    Some(at) => {
-                        values.extend(flush.table().values[at].get(flush.events.clone()).unwrap_or_default())
-                    }
+                let end = values.len() + flush.table.site.len();
+                match flush.schema.value_index(name) {
+                    Some(at) => values.extend(&flush.table.values[at]),
                     None => {
                         values.extend(read_more(flush, |more| more.value(name).map_or(0, |value| value + 1)))
                     }
@@ -249,10 +242,10 @@ impl RowComparison<'_> {
 
     fn missing_row(&self, place: Place) -> Difference {
         let flush = &self.raw[place.source as usize];
-        let table = flush.table();
+        let table = &flush.table;
         let event = place.at as usize;
         let more = MoreObject::parse(&table.texts[table.more[event] as usize]).unwrap_or_default();
-        let value = |name: &str| match flush.schema().dimension_index(name) {
+        let value = |name: &str| match flush.schema.dimension_index(name) {
             Some(at) => Some(table.texts[*table.dimensions[at].get(event)? as usize].clone()),
             None => more.dimension(name).map(String::from),
         };
@@ -274,10 +267,10 @@ impl RowComparison<'_> {
 pub(super) fn recount_facts(bucket: BucketStart, raw: &[CheckedFlush]) -> FactsBySite {
     let mut by_name = FactsBySite::new();
     for flush in raw {
-        let table = flush.table();
+        let table = &flush.table;
         let mut by_id: HashMap<u32, SiteFacts, RandomState> = HashMap::default();
-        let mut events = flush.events.clone();
-        for block in flush.blocks() {
+        let mut events = 0..table.site.len();
+        for block in &flush.table.blocks {
             let is_late = is_sealed_late(bucket, block.sealed_at_ms);
             for event in events.by_ref().take(block.events as usize) {
                 let facts = by_id.entry(table.site[event]).or_default();
@@ -316,6 +309,6 @@ fn add_cells(keys: &mut [u64], cells: impl Iterator<Item = u64>) {
 
 /// Reads a name that the table's schema lacks, for each event of a flush.
 fn read_more(flush: &CheckedFlush, read: impl Fn(&MoreObject) -> u64) -> Vec<u64> {
-    let results = flush.table().read_more(flush.events.clone(), |more| Some(read(more)));
+    let results = flush.table.read_more(|more| Some(read(more)));
     results.unwrap_or_else(|| unreachable!("the checksum has read each entry"))
 }

@@ -47,10 +47,10 @@ impl RowComparison<'_> {
     fn count_again(&self, measure: &Measure) -> BTreeMap<&str, Hll> {
         let mut counts = BTreeMap::new();
         for flush in self.raw {
-            let table = flush.table();
+            let table = &flush.table;
             let mut by_site: HashMap<u32, Vec<u64>, RandomState> = HashMap::default();
             let mut is_counted: HashMap<u32, bool, RandomState> = HashMap::default();
-            for event in flush.events.clone().filter(|&event| table.visitor[event] != 0) {
+            for event in (0..table.site.len()).filter(|&event| table.visitor[event] != 0) {
                 let kind = table.kind[event];
                 if *is_counted.entry(kind).or_insert_with(|| measure.counts(&table.texts[kind as usize])) {
                     by_site.entry(table.site[event]).or_default().push(table.visitor[event]);

@@ -1,6 +1,7 @@
 //! Hashes the events of a table as their blocks would, but each text only once.
 
-use super::{EventTable, MoreObject};
+use super::{EventTable, MoreObject, TableBlock};
+use crate::data::blocks::block::{MAX_BLOCK_EVENTS, is_kind, is_spelling, rejected_bucket};
 use crate::data::blocks::checksum::{
     EventsChecksum, dimension_cell, kind_cell, properties_cell, time_cell, value_cell, visitor_cell,
 };
@@ -9,6 +10,7 @@ use crate::data::blocks::sharding::page_hash;
 use crate::data::events::event::MAX_DIMENSION_BYTES;
 use crate::data::frames::dictionary::hash_text;
 use crate::data::schema::Schema;
+use crate::data::web::canonical::fits_block;
 use foldhash::fast::RandomState;
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -36,11 +38,12 @@ impl EventTable {
     /// Hashes all events. `schema` has the dimensions and values of the columns.
     ///
     /// # Errors
-    /// As [`to_blocks`](Self::to_blocks).
+    /// If the table has no [blocks](Self::to_blocks), or no node would read them.
     pub fn hashes(&self, schema: &Schema) -> Result<TableHashes, &'static str> {
         self.check(schema)?;
+        self.check_blocks()?;
         let mut texts = Vec::from_iter(self.texts.iter().map(|text| hash_text(text)));
-        let pages = self.page_hashes();
+        let pages = self.page_hashes().ok_or("a page is malformed")?;
         let mut cells = pages.clone();
         add_column(&mut cells, &self.time_ms, time_cell);
         add_column(&mut cells, &self.kind, |kind| kind_cell(texts[kind as usize]));
@@ -53,7 +56,7 @@ impl EventTable {
         for (name, column) in schema.values().iter().zip(&self.values) {
             add_column(&mut cells, column, value_cell(name));
         }
-        let more = self.read_more(0..cells.len(), MoreObject::cells).ok_or(super::more::MALFORMED)?;
+        let more = self.read_more(MoreObject::cells).ok_or(super::more::MALFORMED)?;
         add_column(&mut cells, &more, |cells| cells);
         for (hash, _) in
             texts.iter_mut().zip(&self.texts).filter(|(_, text)| text.len() > MAX_DIMENSION_BYTES)
@@ -69,14 +72,27 @@ impl EventTable {
         self.salt[event].checked_sub(1).map_or(url.into(), |salt| salted_page(url, salt as u32).into())
     }
 
-    fn page_hashes(&self) -> Vec<u64> {
+    /// Returns `None` if a page is malformed.
+    fn page_hashes(&self) -> Option<Vec<u64>> {
         let mut by_page = HashMap::with_hasher(RandomState::default());
         let mut hashes = Vec::with_capacity(self.site.len());
         for (event, &site) in self.site.iter().enumerate() {
-            let hash = by_page.entry((site, self.url[event], self.salt[event]));
-            hashes.push(*hash.or_insert_with(|| page_hash(&self.texts[site as usize], &self.page(event))));
+            let hash = by_page.entry((site, self.url[event], self.salt[event])).or_insert_with(|| {
+                let (site, page) = (&self.texts[site as usize], self.page(event));
+                (is_spelling(site) && fits_block(&page)).then(|| page_hash(site, &page))
+            });
+            hashes.push((*hash)?);
         }
-        hashes
+        Some(hashes)
+    }
+
+    fn check_blocks(&self) -> Result<(), &'static str> {
+        let is_readable = |block: &TableBlock| {
+            block.rejected.len().max(block.events as usize) <= MAX_BLOCK_EVENTS
+                && block.rejected.iter().all(|rejected| rejected_bucket(rejected).is_some())
+        };
+        let has_kinds = self.kind.iter().all(|&kind| is_kind(&self.texts[kind as usize]));
+        (has_kinds && self.blocks.iter().all(is_readable)).then_some(()).ok_or("a block is malformed")
     }
 }
 

@@ -12,7 +12,6 @@ use foldhash::fast::RandomState;
 use serde_json::{Map, Value, json};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
 
 pub(super) const MALFORMED: &str = "the further dimensions of an event are malformed";
 const DIMENSIONS: &str = "dimensions";
@@ -92,16 +91,12 @@ impl MoreObject {
 }
 
 impl EventTable {
-    /// Returns the result of `read` for the entries of some events, or 0 for those without one; `None` if an entry is malformed or `read` fails.
+    /// Returns the result of `read` for the entry of each event, or 0 for those without one; `None` if an entry is malformed or `read` fails.
     /// Each distinct entry is decoded once.
-    pub fn read_more(
-        &self,
-        events: Range<usize>,
-        read: impl Fn(&MoreObject) -> Option<u64>,
-    ) -> Option<Vec<u64>> {
+    pub fn read_more(&self, read: impl Fn(&MoreObject) -> Option<u64>) -> Option<Vec<u64>> {
         let mut by_text = HashMap::with_hasher(RandomState::default());
-        let mut results = vec![0; events.len()];
-        for (result, &text) in results.iter_mut().zip(&self.more[events]).filter(|(_, text)| **text != 0) {
+        let mut results = vec![0; self.more.len()];
+        for (result, &text) in results.iter_mut().zip(&self.more).filter(|(_, text)| **text != 0) {
             *result = (*by_text
                 .entry(text)
                 .or_insert_with(|| read(&MoreObject::parse(&self.texts[text as usize])?)))?;

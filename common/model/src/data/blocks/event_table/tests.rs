@@ -110,10 +110,36 @@ proptest! {
         let hashes = table.hashes(&schema).unwrap();
         let mut decoded = DecodedBlock::default();
         let mut events = 0..0;
-        for block in &blocks {
+        for (at, block) in blocks.iter().enumerate() {
             decoded.read(block, ShardCount::new(4).unwrap()).unwrap();
             events = events.end..events.end + decoded.len();
             prop_assert_eq!(hashes.checksum(events.clone()), EventsChecksum::of(&decoded, 0..block.event_count));
+            let alone = table.excerpt(at..at + 1, events.clone()).to_blocks(&schema).unwrap();
+            prop_assert_eq!(contents(&alone), [content(block)]);
         }
+    }
+
+    #[test]
+    fn a_table_has_hashes_only_if_its_blocks_can_be_read(
+        events in prop::collection::vec(any_event(), 1..9),
+        damage in 0..7,
+    ) {
+        let (schema, shards) = (Arc::new(Schema::default()), ShardCount::new(4).unwrap());
+        let mut builder = EventTableBuilder::new(Arc::clone(&schema));
+        for block in &blocks(events) { builder.push(block, shards).unwrap(); }
+        let mut table = builder.take();
+        prop_assume!(!table.site.is_empty());
+        let rejected = v1::Rejected { reason: v1::Reason::BadUrl.into(), events: 1, ..v1::Rejected::default() };
+        match damage {
+            0 => table.kind[0] = 0,
+            1 => table.site[0] = table.text_id("Not a site".into()),
+            2 => table.url[0] = table.text_id("/".repeat(1 << 16)),
+            3 => table.blocks[0].rejected.push(v1::Rejected { bucket_start_s: 1, ..rejected }),
+            4 => table.blocks[0].rejected.push(v1::Rejected { reason: 0, ..rejected }),
+            _ => table.blocks[0].rejected.push(rejected),
+        }
+        let blocks = table.to_blocks(&schema).unwrap();
+        let can_be_read = blocks.iter().all(|block| DecodedBlock::default().read(block, shards).is_ok());
+        prop_assert_eq!((table.hashes(&schema).is_ok(), can_be_read), (damage > 4, damage > 4));
     }
 }
