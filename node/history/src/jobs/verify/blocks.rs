@@ -27,7 +27,7 @@ use tidemark_server::work;
 
 /// Number of buckets that are compared at once.
 const PARALLEL: usize = 3;
-/// A bucket is large if so many of its size would exceed the rows in memory. Its raw events and their recount take far more than rows.
+/// A bucket is large if this many buckets of its size exceed the limit on rows in memory. Raw events need much more memory than rows.
 const SMALL_BUCKETS_AT_ONCE: u64 = 16;
 
 impl Verifier {

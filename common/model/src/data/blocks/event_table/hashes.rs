@@ -78,7 +78,8 @@ impl EventTable {
         let mut hashes = Vec::with_capacity(self.site.len());
         for (event, &site) in self.site.iter().enumerate() {
             let hash = by_page.entry((site, self.url[event], self.salt[event])).or_insert_with(|| {
-                let (site, page) = (&self.texts[site as usize], self.page(event));
+                let site = &self.texts[site as usize];
+                let page = self.page(event);
                 (is_spelling(site) && fits_block(&page)).then(|| page_hash(site, &page))
             });
             hashes.push((*hash)?);
