@@ -17,9 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tidemark_history::reader::ShardFilter;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::query::ListStage;
-use tidemark_model::query::partial::Partial;
+use tidemark_model::query::partial::{Gaps, Partial};
 use tidemark_model::query::scan::ranges_of;
+use tidemark_model::query::{ListStage, Query};
+use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tokio::time::{Instant, timeout_at};
 
@@ -154,15 +155,31 @@ impl QueryExecutor {
         live: Option<(LockedEntry, &Arc<Tick>)>,
     ) -> Result<NodeAnswer, QueryRefused> {
         let answer = query.steps.run(Box::pin(self.answer_one(query, live)));
-        let result = match query.until {
+        let mut result = match query.until {
             Some(until) => timeout_at(until, answer).await.unwrap_or(Err(QueryRefused::Abandoned)),
             None => answer.await,
         };
         query.ctx.participant.release_others();
-        if result.is_ok() {
+        if let Ok(answer) = &mut result {
             self.metrics.partial_queries.inc();
+            if let Some(partial) = &mut answer.partial {
+                partial.facts.note_gaps(&self.restore_gaps(&query.ctx.query));
+            }
         }
         result
+    }
+
+    /// Returns the gaps of restores. No file stands for them, so they are the same for any plan, and for kept rows.
+    fn restore_gaps(&self, query: &Query) -> Gaps {
+        let mut gaps = Gaps::default();
+        for lost in self.history.lost.get().into_iter().flatten() {
+            if ranges_of(query).any(|(from, to)| from < lost.end && lost.start < to) {
+                let text =
+                    format!("events from {} to {} may be lost: a backup was restored", lost.start, lost.end);
+                gaps.note(v1::Cause::NotKept, text);
+            }
+        }
+        gaps
     }
 
     async fn answer_one(

@@ -50,10 +50,8 @@ use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::schema::Measure;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::partial::{Partial, TooManyRows};
-use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::scan::{OtherUrls, RankedUrls};
 use tidemark_model::query::{ListStage, Query};
-use tidemark_proto::v1;
 use tidemark_server::explain::Step;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -223,14 +221,7 @@ impl QueryExecutor {
 
     async fn snapshot(&self, shards: &[ShardReader], ctx: &QueryContext) -> Snapshot {
         let filter = ctx.shard_filter(shards.iter().map(|shard| (shard.id(), &[][..])));
-        let mut files = self.select_files(ctx, &filter).await;
-        for lost in self.history.lost.get().into_iter().flatten() {
-            if ranges_of(&ctx.query).any(|(from, to)| from < lost.end && lost.start < to) {
-                let text =
-                    format!("events from {} to {} may be lost: a backup was restored", lost.start, lost.end);
-                files.gaps.note(v1::Cause::NotKept, text);
-            }
-        }
+        let files = self.select_files(ctx, &filter).await;
         Step::current().count("files", (files.segments.len() + files.cold.len()) as u64);
         let shards = ShardScope { asked: shards.len(), all: self.resources.rules.shards.get() as usize };
         let stored_rows =

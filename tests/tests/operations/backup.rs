@@ -9,10 +9,13 @@ use tidemark_model::data::time::{Clock as _, EventTime};
 use tidemark_node::clock::SystemClock;
 use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::processes::{Process, READY_COORDINATOR, READY_NODE, program};
-use tidemark_tests::http::Http;
+use tidemark_tests::http::{Http, client};
 use tidemark_tests::traffic::history_support::DAY;
 use tokio::process::Command;
 use tokio::time::Instant;
+
+/// End of the reason for the gap that a restore leaves.
+const RESTORED: &str = "a backup was restored";
 
 /// Folder with the file of a node that commits and compacts at once, and an S3 server.
 struct Setup {
@@ -95,6 +98,18 @@ async fn views(http: &Http) -> Value {
     .clone()
 }
 
+/// Returns the start of a live answer for the last hour, up to its facts.
+async fn first_update(node: &Process) -> String {
+    let address = node.address(READY_COORDINATOR);
+    let url = format!("http://{address}/v1/watch?site=example.com");
+    let mut stream = client(&address).get(url).send().await.unwrap();
+    let mut text = String::new();
+    while !text.split_once("\"complete\"").is_some_and(|(_, facts)| facts.contains('\n')) {
+        text += &String::from_utf8_lossy(&stream.chunk().await.unwrap().unwrap());
+    }
+    text
+}
+
 /// Makes the only backup a day older.
 fn age_backup(backups: &Path) {
     let yesterday = SystemClock.now().minus(DAY).to_string().replace(':', "-");
@@ -136,7 +151,9 @@ async fn a_node_goes_back_to_yesterday_and_forward_again() {
         setup.start(&["--store", &setup.path("yesterday"), "--data", &setup.path("empty")]).await;
     assert_eq!(views(&http).await, 100);
     let today = http.query(json!({ "site": "example.com" })).await;
-    assert!(today["facts"]["missing"].to_string().contains("a backup was restored"), "{today}");
+    assert!(today["facts"]["missing"].to_string().contains(RESTORED), "{today}");
+    let live = tokio::time::timeout(WAIT_TIMEOUT, first_update(&node)).await.unwrap();
+    assert!(live.contains(RESTORED), "{live}");
     node.kill().await;
 
     // With its old folder, it misses none of the records that it knew. Its journal may still have the later events.
@@ -193,10 +210,9 @@ async fn after_a_restore_another_machine_does_not_repeat_the_lines_that_a_journa
     setup.run("restore --from backups --store restored").await.unwrap();
     let (node, http) = setup.start(&["--store", &setup.path("restored")]).await;
     setup.import(&node, "job", &format!("{old_lines}{}", new_line.repeat(100))).await;
-    assert_eq!(
-        http.rows(json!({"site": "example.com", "from": "-5d", "measures": ["views"]})).await[0][0],
-        200
-    );
+    let answer = http.query(json!({"site": "example.com", "from": "-5d", "measures": ["views"]})).await;
+    assert_eq!(answer["rows"][0][0], 200);
+    assert!(answer["facts"]["missing"].to_string().contains(RESTORED), "{answer}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
