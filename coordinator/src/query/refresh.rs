@@ -70,6 +70,8 @@ struct Attempt {
     started: Instant,
     timeout: Duration,
     deadline: Deadline,
+    /// True if the query was followed before this refresh.
+    was_followed: bool,
 }
 
 impl RefreshCache {
@@ -191,6 +193,7 @@ impl QueryService {
         let unknown_urls = unknown_urls.or_else(|| cache.list.as_ref()?.gap.clone());
         let looked_up = Instant::now();
         let probe = query.versus_probe().map(Arc::new);
+        let was_followed = cache.followed.is_some();
         cache.answer.set_query(&query);
         match &probe {
             Some(probe) => cache.probe.set_query(probe),
@@ -218,19 +221,18 @@ impl QueryService {
             started: started + waited,
             timeout,
             deadline: deadline.postponed(waited),
+            was_followed,
         };
         // Boxed, because its future is large, and seldom needed.
-        let Some(answer) = Box::pin(self.refresh_in_full(job, attempt, cache)).await? else {
-            return Ok(None);
-        };
-        Ok(Some(derive(plan, answer).await?))
+        Box::pin(self.refresh_in_full(job, plan, attempt, cache)).await
     }
 
     /// Asks for whole partials. Nodes leave out those that the cache has. If they ask for a ranking, only the cache changes.
     async fn refresh_in_full<F: Form>(
         &self,
         job: &Job,
-        Attempt { asked, query, probe, unknown_urls, started, timeout, deadline }: Attempt,
+        plan: &Plan,
+        Attempt { asked, query, probe, unknown_urls, started, timeout, deadline, was_followed }: Attempt,
         cache: &mut RefreshCache,
     ) -> Result<Option<Held<F>>, AnswerError> {
         let routing = self.peers.routing();
@@ -260,6 +262,17 @@ impl QueryService {
         if !can_differ && probed.is_none() && unknown_urls.is_none() {
             return Ok(None);
         }
+        // The next refresh would merge the same partials again, to follow them.
+        if was_followed
+            && unknown_urls.is_none()
+            && !cache.has_spread_urls
+            && let Some(mut followed) = self.take_followed(job, plan, (&query, probe.as_ref()), cache).await
+        {
+            followed.has_news = true;
+            let result = self.followed_result(job, &mut followed);
+            cache.followed = Some(followed);
+            return result;
+        }
         let mut own = self.merge::<F>(&self.peers, collected, Arc::clone(&query), job).await?;
         missing::add(own.value.facts(), unknown_urls);
         let own = self.with_probe(&self.peers, own, &query, probe.zip(probed)).await?;
@@ -276,7 +289,7 @@ impl QueryService {
             // Unchanged partials of the own nodes say nothing about this answer.
             cache.clear();
         }
-        Ok(Some(answer))
+        Ok(Some(derive(plan, answer).await?))
     }
 }
 

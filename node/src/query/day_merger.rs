@@ -24,7 +24,7 @@ impl DayMerger {
         Self {
             ctx: Arc::clone(ctx),
             days: BTreeMap::new(),
-            keeps_all_rows: matches!(pass, ReadPass::Live),
+            keeps_all_rows: matches!(pass, ReadPass::Live | ReadPass::LiveRange),
             all,
         }
     }

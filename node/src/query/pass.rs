@@ -20,13 +20,15 @@ pub(super) enum ReadPass {
     Winners(Arc<Partial>),
     /// The same for a partial that gains events later. No step is cut to its first rows.
     Live,
+    /// The same without `active` and `reading`, for a partial that has their window.
+    LiveRange,
 }
 
 impl ReadPass {
     pub(super) fn without_results(&self, allowance: &Allowance) -> Self {
         match self {
             Self::UrlSums(_) => Self::UrlSums(Arc::new(UrlSums::within(allowance))),
-            Self::Everything | Self::Live | Self::Winners(_) => self.clone(),
+            Self::Everything | Self::Live | Self::LiveRange | Self::Winners(_) => self.clone(),
         }
     }
 
@@ -50,6 +52,7 @@ impl ReadPass {
         PassScan::Rows(ctx.scan(match self {
             Self::UrlSums(sums) => return PassScan::Sums(sums, ctx.empty_result()),
             Self::Everything | Self::Live => ScanKind::All,
+            Self::LiveRange => ScanKind::WithoutActive,
             Self::Winners(winners) => ScanKind::Winners(winners),
         }))
     }
@@ -58,7 +61,7 @@ impl ReadPass {
     pub(super) fn check(&self) -> Result<(), TooManyUrls> {
         match self {
             Self::UrlSums(sums) => sums.check(),
-            Self::Everything | Self::Live | Self::Winners(_) => Ok(()),
+            Self::Everything | Self::Live | Self::LiveRange | Self::Winners(_) => Ok(()),
         }
     }
 }

@@ -413,7 +413,7 @@ impl Reading<'_> {
     fn narrow(&self, request: &mut ScanRequest) {
         let query = &self.ctx.query;
         match &self.pass {
-            ReadPass::Everything | ReadPass::Live => {}
+            ReadPass::Everything | ReadPass::Live | ReadPass::LiveRange => {}
             ReadPass::UrlSums(_) => request.measures.retain(|measure| measure.name == order_measure(query)),
             ReadPass::Winners(winners) => {
                 request.urls = winners.page_names(query).map(UrlList::from_iter).or(request.urls.take());

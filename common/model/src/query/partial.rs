@@ -451,13 +451,7 @@ impl Partial {
 
     /// Compares two rows by the values of their groups.
     pub(crate) fn compare_groups(&self, a: u32, b: u32) -> std::cmp::Ordering {
-        let value = |group: &GroupColumn, row: u32| group.ids[row as usize];
-        let mut orders = self.groups.iter().map(|group| {
-            let a = value(group, a);
-            let b = value(group, b);
-            if a == b { std::cmp::Ordering::Equal } else { group.values.get(a).cmp(group.values.get(b)) }
-        });
-        orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
+        compare_groups(&self.groups, a, b)
     }
 
     /// Keeps these rows, in this order.
@@ -598,6 +592,16 @@ pub(crate) fn select_top<'a>(
     let tied = rows.partition_point(|&row| keys[row as usize] >= last);
     rows[ahead..tied].select_nth_unstable_by(limit - ahead - 1, |&a, &b| tie(a, b));
     &rows[..limit]
+}
+
+fn compare_groups(groups: &[GroupColumn], a: u32, b: u32) -> std::cmp::Ordering {
+    let value = |group: &GroupColumn, row: u32| group.ids[row as usize];
+    let mut orders = groups.iter().map(|group| {
+        let a = value(group, a);
+        let b = value(group, b);
+        if a == b { std::cmp::Ordering::Equal } else { group.values.get(a).cmp(group.values.get(b)) }
+    });
+    orders.find(|order| order.is_ne()).unwrap_or(std::cmp::Ordering::Equal)
 }
 
 fn hash_key(time: u32, ids: impl Iterator<Item = u32>) -> u64 {

@@ -1,6 +1,8 @@
 //! The state of a live query between its updates.
 //!
 //! Invariant: the total and its unread spans, and each piece, are the result of the query at the cursor. So an update can be cancelled anywhere.
+//! Pieces have no `active` and no `reading`. These depend on the last five minutes and not on the range, so a total keeps them when its range moves.
+//! Until its other rows are read again, the invariant holds only for them.
 
 use crate::query::cursor::{Changes, Cursor, Tick};
 use crate::query::segment_selection::whole_days;
@@ -16,7 +18,7 @@ use tidemark_model::data::frames::active::window_start;
 use tidemark_model::data::frames::frame::Frame;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::Query;
-use tidemark_model::query::partial::{Growth, KeptPartial, TooManyRows};
+use tidemark_model::query::partial::{Growth, KeptPartial, Partial, TooManyRows};
 use tidemark_model::query::scan::ScanResult;
 use tidemark_server::work::budget::Reservation;
 
@@ -45,6 +47,8 @@ pub(super) struct Total {
     pub(super) partial: KeptPartial,
     /// Times that the range has gained.
     pub(super) unread: Vec<Span>,
+    /// True if the range has moved past events. Only the window is right then, until the rows are read again.
+    pub(super) has_only_window: bool,
 }
 
 /// Result of a span. It is dropped when the span changes.
@@ -55,8 +59,8 @@ pub(super) struct Piece {
 }
 
 impl Total {
-    pub(super) fn new(read: ScanResult) -> Self {
-        Self { partial: KeptPartial::new(read.partial), unread: Vec::new() }
+    pub(super) fn new(rows: Partial) -> Self {
+        Self { partial: KeptPartial::new(rows), unread: Vec::new(), has_only_window: false }
     }
 
     /// Adds the read of the last unread span.
@@ -91,10 +95,7 @@ impl KeptQuery {
             window: self.window,
             cursor: Arc::clone(&self.cursor),
             days: self.days.clone(),
-            total: Some(Total {
-                partial: KeptPartial::new(total.partial.rows().clone()),
-                unread: Vec::new(),
-            }),
+            total: Some(Total::new(total.partial.rows().clone())),
             pieces: Vec::new(),
             reads_pieces: self.reads_pieces,
             version: 0,
@@ -116,7 +117,15 @@ impl KeptQuery {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.total.as_ref().is_some_and(|total| total.unread.is_empty())
+        self.total.as_ref().is_some_and(|total| total.unread.is_empty() && !total.has_only_window)
+    }
+
+    /// Returns true if new rows can take the total's window. Outside of the range, the window has rows of its own.
+    pub(super) fn has_window(&self) -> bool {
+        let Query { from, to, site, .. } = &self.query;
+        self.total.as_ref().is_some_and(|total| total.has_only_window)
+            && *from <= self.window
+            && !self.cursor.may_have_events(&(*to..ALL_TIME.end), site.only())
     }
 
     pub(super) fn has_version(&self, version: u64) -> bool {
@@ -166,8 +175,12 @@ impl KeptQuery {
             self.drop_total();
         }
         if self.total.as_ref().is_some_and(|total| total.partial.rows().is_over_limit()) {
+            // The rows of the new range may fit.
+            let is_of_earlier_range = self.total.as_ref().is_some_and(|total| total.has_only_window);
             self.drop_total();
-            return Err(TooManyRows);
+            if !is_of_earlier_range {
+                return Err(TooManyRows);
+            }
         }
         Ok(growth)
     }
@@ -186,7 +199,7 @@ impl KeptQuery {
         }
     }
 
-    fn drop_pieces(&mut self, span: &Span) {
+    pub(super) fn drop_pieces(&mut self, span: &Span) {
         self.pieces.retain(|piece| !overlap(&piece.span, span));
     }
 
@@ -213,11 +226,17 @@ impl KeptQuery {
                 let is_gained = self.reads_pieces && !reads(&self.query, &span) && self.can_read_alone(&span);
                 match &mut self.total {
                     Some(total) if is_gained => total.unread.push(span),
+                    Some(total) if self.reads_pieces && query.active_from().is_some() => {
+                        total.has_only_window = true;
+                    }
                     _ => self.drop_total(),
                 }
             }
         }
         if let Some(total) = &mut self.total {
+            if total.has_only_window {
+                total.unread.clear();
+            }
             total.partial.move_to(query);
         }
     }
@@ -226,7 +245,6 @@ impl KeptQuery {
     fn move_window(&mut self, tick: &Tick, growth: &mut Growth, allowance: &Allowance) -> Option<()> {
         let earlier = std::mem::replace(&mut self.window, window_start(self.query.as_of));
         let span = active_span(&self.query)?;
-        self.drop_pieces(&span);
         self.version = 0;
         // Outside of the range, a row ends with its last active visitor.
         let keeps_rows = (self.query.from..self.window).contains(&earlier) && self.can_read_alone(&span);

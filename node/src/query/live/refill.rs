@@ -14,6 +14,7 @@ use tidemark_history::catalog::{DayForm, History};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::allowance::Allowance;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, Granularity};
+use tidemark_model::query::partial::{Partial, TooManyRows};
 use tidemark_model::query::scan::{ScanResult, ranges_of, ranks_urls_by_sums};
 
 const BUCKETS_PER_HOUR: u32 = 3_600 / BUCKET_SECONDS;
@@ -47,10 +48,9 @@ impl QueryExecutor {
         }
         // If the caller gives up on this read, each further attempt keeps what it has finished.
         (update, ()) = update.change(0, |kept, _| kept.reads_pieces = true).await?;
-        let (part, lasts) = self.read_span(&update, ALL_TIME).await?;
+        let (part, lasts) = self.read_span(&update, ALL_TIME, ReadPass::Live).await?;
         if lasts {
-            let all = ScanResult { partial: part.partial };
-            return Ok(Refill::Done(self.keep_total(update, all).await?, "everything"));
+            return Ok(Refill::Done(keep_total(update, part.partial, Window::InRows).await?, "everything"));
         }
         update.entry.state.kept = None;
         let part = part.cut(&update.shards, &ctx).await?;
@@ -60,7 +60,7 @@ impl QueryExecutor {
     /// Reads what the total lacks, as far as that can be read alone.
     async fn complete_total(&self, mut update: Update) -> Result<Update, QueryRefused> {
         while let Some(span) = update.kept().total.as_ref().and_then(|total| total.unread.last().cloned()) {
-            let Some(read) = self.read_piece(&update, span).await? else { break };
+            let Some(read) = self.read_piece(&update, span, ReadPass::Live).await? else { break };
             let bytes = update.kept().row_bytes() + read.partial.counted_bytes();
             let added = update.change(bytes, move |kept, ctx| {
                 if let Some(total) = &mut kept.total {
@@ -78,14 +78,21 @@ impl QueryExecutor {
         let cursor = Arc::clone(&update.kept().cursor);
         let planning = QueryContext { days: update.kept().days.clone(), ..self.renewed(&ctx) };
         let mut spans = pieces(&planning, &cursor.history, update.entry.repetition.shape as u32);
-        let window = active_span(&ctx.query);
-        let is_active = |span: &Span| window.as_ref().is_some_and(|window| overlap(window, span));
+        let window = if update.kept().has_window() { Window::InEarlierTotal } else { Window::InRows };
+        let unread_window = active_span(&ctx.query).filter(|_| window == Window::InRows);
+        let is_active = |span: &Span| unread_window.as_ref().is_some_and(|unread| overlap(unread, span));
         spans.retain(|span| is_active(span) || cursor.may_have_events(span, ctx.query.site.only()));
+        if let Some(unread) = unread_window.clone() {
+            (update, ()) = update.change(0, move |kept, _| kept.drop_pieces(&unread)).await?;
+        }
         let mut all;
         (update, (all, spans)) =
             update.change(usize::MAX, move |kept, ctx| merge_kept(kept, spans, ctx)).await?;
         for span in spans {
-            let Some(mut result) = self.read_piece(&update, span.clone()).await? else { return Ok(update) };
+            let pass = if is_active(&span) { ReadPass::Live } else { ReadPass::LiveRange };
+            let Some(mut result) = self.read_piece(&update, span.clone(), pass).await? else {
+                return Ok(update);
+            };
             let bytes = size_of::<Piece>() + result.partial.counted_bytes();
             let memory = if is_active(&span) { None } else { update.entry.spare_memory(bytes) };
             let merged = update.change(bytes, move |kept, _| {
@@ -99,34 +106,61 @@ impl QueryExecutor {
             });
             (update, all) = merged.await?;
         }
-        self.keep_total(update, all).await
-    }
-
-    async fn keep_total(&self, update: Update, mut all: ScanResult) -> Result<Update, QueryRefused> {
-        all.partial = all.partial.checked()?;
-        let kept = update.change(0, move |kept, _| {
-            kept.reads_pieces = all.partial.facts.gaps.is_empty();
-            kept.total = Some(Total::new(all));
-        });
-        Ok(kept.await?.0)
+        keep_total(update, all.partial, window).await
     }
 
     /// Returns `None` if everything must be read at once. That is so with any gap, because its text names the days of the whole range.
-    async fn read_piece(&self, update: &Update, span: Span) -> Result<Option<ScanResult>, QueryRefused> {
-        let (NodePartial { partial, .. }, lasts) = self.read_span(update, span).await?;
+    async fn read_piece(
+        &self,
+        update: &Update,
+        span: Span,
+        pass: ReadPass,
+    ) -> Result<Option<ScanResult>, QueryRefused> {
+        let (NodePartial { partial, .. }, lasts) = self.read_span(update, span, pass).await?;
         Ok((lasts && partial.facts.gaps.is_empty()).then_some(ScanResult { partial }))
     }
 
     /// Returns the rows of a span, and whether they hold until its events or records change.
-    async fn read_span(&self, update: &Update, span: Span) -> Result<(NodePartial, bool), QueryRefused> {
+    async fn read_span(
+        &self,
+        update: &Update,
+        span: Span,
+        pass: ReadPass,
+    ) -> Result<(NodePartial, bool), QueryRefused> {
         let ctx = Arc::new(QueryContext { span, ..self.renewed(&update.ctx) });
-        let read = Box::pin(self.read(ReadScope::new(&update.shards, &ctx), ReadPass::Live));
+        let read = Box::pin(self.read(ReadScope::new(&update.shards, &ctx), pass));
         let ReadResult { part, ctx: used, .. } = read.await?;
         let lasts = part.answered.len() == update.shards.len()
             && !part.partial.facts.ask_another_owner
             && used.days == update.kept().days;
         Ok((NodePartial { partial: part.partial.checked()?, ..part }, lasts))
     }
+}
+
+/// Source of the active visitors and the readers of a new total.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Window {
+    InRows,
+    InEarlierTotal,
+}
+
+/// Makes these rows the total.
+async fn keep_total(update: Update, rows: Partial, window: Window) -> Result<Update, QueryRefused> {
+    let rows = rows.checked()?;
+    let takes_window = window == Window::InEarlierTotal;
+    let bytes = if takes_window { update.kept().row_bytes() } else { 0 };
+    let keeping = update.change(bytes, move |kept, ctx| {
+        kept.reads_pieces = rows.facts.gaps.is_empty();
+        let mut total = Total::new(rows);
+        if let Some(earlier) = kept.total.take().filter(|_| takes_window) {
+            total.partial.take_window(earlier.partial, &ctx.query)?;
+        }
+        kept.total = Some(total);
+        Ok::<_, TooManyRows>(())
+    });
+    let (update, outcome) = keeping.await?;
+    outcome?;
+    Ok(update)
 }
 
 /// Merges the kept pieces among these spans, and drops all others. Returns the spans that remain to be read.

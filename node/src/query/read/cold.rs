@@ -63,7 +63,7 @@ impl ColdRequests {
         request.shards = self.shards.clone().filter(|_| !self.is_read_once(segment));
         request.shares_totals = request.shards.is_some() && self.ctx.shares_totals;
         match &self.pass {
-            ReadPass::Everything | ReadPass::Live => {}
+            ReadPass::Everything | ReadPass::Live | ReadPass::LiveRange => {}
             ReadPass::UrlSums(_) => {
                 request.purpose = Purpose::Rank;
                 request.first_pages =

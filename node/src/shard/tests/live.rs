@@ -328,6 +328,31 @@ async fn the_window_of_active_visitors_and_readers_moves_without_a_whole() {
 }
 
 #[tokio::test]
+async fn visitors_and_readers_stay_while_the_range_loses_its_first_rows() {
+    let with_filter = |query| {
+        let filter =
+            v1::Filter { dimension: "country".into(), not_in: vec!["1".into()], ..Default::default() };
+        v1::Query { filters: vec![filter], ..query }
+    };
+    let queries = [
+        query("-5m", "all", "country", "active"),
+        query("-10m", "all", "url", "active views"),
+        query("-10m", "all", "url country", "reading visitors active"),
+        with_filter(query("-5m", "all", "url", "views reading")),
+    ];
+    let queries = queries.map(|query| v1::Query { limit: 500, ..query });
+    let mut follower = Follower::new(queries.to_vec(), 3_600_000).await;
+    // These countries and pages come first in the rows, and most of them leave at 22:15.
+    for minutes_ago in [9, 9, 5, 4] {
+        follower.send(minutes_ago, 50).await;
+    }
+    for round in 0..45 {
+        follower.send(round % 2, 5).await;
+        follower.check(NOW_MS + round * 9_500).await;
+    }
+}
+
+#[tokio::test]
 async fn a_lost_increment_is_made_up_for_by_a_whole_without_a_read() {
     let mut follower = Follower::new(vec![query("-1h", "all", "url", "views")], 100).await;
     follower.send(0, 5).await;

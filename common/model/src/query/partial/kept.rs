@@ -1,9 +1,9 @@
 //! A partial that follows new events.
 
-use super::Partial;
 use super::increment::IncrementWriter;
 use super::sent::SentRows;
 use super::window::{RecentVisitors, visitors_column};
+use super::{Partial, TooManyRows};
 use crate::data::allowance::{Allowance, Stopped};
 use crate::data::frames::active::window_start;
 use crate::data::frames::dictionary::mix;
@@ -157,6 +157,16 @@ impl KeptPartial {
     pub fn move_to(&mut self, query: &Query) {
         self.sent = None;
         self.rows.move_to(query);
+    }
+
+    /// Takes the active visitors and the readers from the partial of an earlier range. The own rows were read without them.
+    ///
+    /// # Errors
+    /// If the rows exceed the limit.
+    pub fn take_window(&mut self, earlier: Self, query: &Query) -> Result<(), TooManyRows> {
+        let own_rows = self.rows.take_window(earlier.rows, query)?;
+        self.visitors = earlier.visitors.map(|visitors| visitors.in_rows(&own_rows));
+        Ok(())
     }
 
     /// Returns true if the window can move only after [`recall_visitors`](Self::recall_visitors) for all of its frames.

@@ -5,13 +5,14 @@
 //!
 //! Invariant: the column of the measure has the number of readers in each row, after any scan or merge.
 
-use super::{MAX_PARTIAL_ROWS, Partial};
+use super::{GroupColumn, MAX_PARTIAL_ROWS, Partial, compare_groups};
 use crate::data::allowance::Stopped;
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::schema::{Aggregate, READING};
 use crate::query::{Query, QueryColumn};
 use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 use tidemark_proto::v1;
@@ -112,41 +113,42 @@ impl Partial {
     ) -> Result<(), Stopped> {
         let Some(column) = self.readers.column else { return Ok(()) };
         let rows: SmallVec<u32, 4> = rows.filter(|&row| row != NO_ROW).collect();
-        let hash = mix(seen.reader);
+        let Self { readers: Readers { table, lists, moved, .. }, groups, measures, memory, .. } = self;
+        let MeasureColumn::Integers(counts) = &mut measures[column] else {
+            unreachable!("readers are counted exactly")
+        };
+        let is_full = table.len() >= MAX_PARTIAL_ROWS;
         let is_same = |known: &Reader| known.latest.reader == seen.reader;
-        match self.readers.table.find(hash, is_same) {
-            Some(known) if self.compare_event(seen, &rows, known).is_le() => return Ok(()),
-            Some(_) => {}
-            None if self.readers.table.len() >= MAX_PARTIAL_ROWS => {
+        let entry = table.entry(mix(seen.reader), is_same, |known| mix(known.latest.reader));
+        match &entry {
+            Entry::Occupied(known) if compare_event(seen, &rows, known.get(), lists, groups).is_le() => {
+                return Ok(());
+            }
+            Entry::Occupied(_) => {}
+            Entry::Vacant(_) if is_full => {
                 self.over_limit = true;
                 return Err(Stopped);
             }
-            None => self.memory.add(READER_BYTES)?,
-        }
-        let Readers { table, lists, moved, .. } = &mut self.readers;
-        if let Some(moved) = moved {
-            moved.push(seen.reader);
+            Entry::Vacant(_) => memory.add(READER_BYTES)?,
         }
         let mut new = Reader { latest: seen, row_count: rows.len() as u32, first: lists.len() as u32 };
         if let [row] = rows[..] {
             new.first = row;
         } else {
-            self.memory.add(size_of_val(rows.as_slice()))?;
+            memory.add(size_of_val(rows.as_slice()))?;
             lists.extend_from_slice(&rows);
         }
-        let MeasureColumn::Integers(counts) = &mut self.measures[column] else {
-            unreachable!("readers are counted exactly")
-        };
-        for row in rows {
+        for &row in &rows {
             counts[row as usize] += 1;
         }
-        if let Some(known) = table.find_mut(hash, is_same) {
-            for &row in known.rows(lists) {
+        if let Entry::Occupied(known) = &entry {
+            for &row in known.get().rows(lists) {
                 counts[row as usize] -= 1;
             }
-            *known = new;
-        } else {
-            table.insert_unique(hash, new, |known| mix(known.latest.reader));
+        }
+        entry.insert(new);
+        if let Some(moved) = moved {
+            moved.push(seen.reader);
         }
         Ok(())
     }
@@ -176,13 +178,25 @@ impl Partial {
         self.memory.subtract((earlier_readers - table.len()) * READER_BYTES + list_bytes);
     }
 
-    /// Breaks ties by the names of the rows, because their positions depend on the order of merging.
-    fn compare_event(&self, seen: Sighting, rows: &[u32], known: &Reader) -> Ordering {
-        let known_rows = known.rows(&self.readers.lists);
-        (seen.order, rows.len()).cmp(&(known.latest.order, known_rows.len())).then_with(|| {
-            let mut orders = rows.iter().zip(known_rows).map(|(&a, &b)| self.compare_groups(a, b));
-            orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-        })
+    /// Replaces the readers, whose numbers the rows have already. `own_rows` has the own row for each of theirs.
+    pub(super) fn take_readers(&mut self, mut readers: Readers, own_rows: &[u32]) {
+        let Readers { table, lists, .. } = &mut readers;
+        // The meter counts a table that is at least half full, and the one of a peak may be far larger.
+        table.shrink_to(table.len(), |known| mix(known.latest.reader));
+        let earlier_lists = std::mem::take(lists);
+        for reader in table.iter_mut() {
+            if reader.row_count == 1 {
+                reader.first = own_rows[reader.first as usize];
+            } else {
+                let first = lists.len() as u32;
+                lists.extend(reader.rows(&earlier_lists).iter().map(|&row| own_rows[row as usize]));
+                reader.first = first;
+            }
+            debug_assert!(!reader.rows(lists).contains(&NO_ROW), "a row with a reader is taken");
+        }
+        // The meter remembers a refusal.
+        _ = self.memory.add(table.len() * READER_BYTES + size_of_val(lists.as_slice()));
+        self.readers = readers;
     }
 
     /// `own_rows` has the own row for each one of `other`.
@@ -216,6 +230,21 @@ impl Partial {
         }
         rest.is_empty().then_some(())
     }
+}
+
+/// Breaks ties by the names of the rows, because their positions depend on the order of merging.
+fn compare_event(
+    seen: Sighting,
+    rows: &[u32],
+    known: &Reader,
+    lists: &[u32],
+    groups: &[GroupColumn],
+) -> Ordering {
+    let known_rows = known.rows(lists);
+    (seen.order, rows.len()).cmp(&(known.latest.order, known_rows.len())).then_with(|| {
+        let mut orders = rows.iter().zip(known_rows).map(|(&a, &b)| compare_groups(groups, a, b));
+        orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! A sketch cannot lose a visitor. So the sketches of a new window are merged from those of its intervals.
 
-use super::Partial;
+use super::{GroupColumn, Partial, TooManyRows};
 use crate::data::frames::active::INTERVAL_MS;
 use crate::data::frames::frame::SiteRows;
 use crate::data::frames::measure::unique::Unique;
@@ -11,6 +11,7 @@ use crate::data::schema::Aggregate;
 use crate::data::time::EventTime;
 use crate::query::Query;
 use crate::query::scan::first_order;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
 /// Events that are sorted into sets at once.
@@ -63,6 +64,14 @@ impl RecentVisitors {
         }
     }
 
+    /// Returns the same visitors in other rows. `rows` has the new row for each present one.
+    pub(super) fn in_rows(mut self, rows: &[u32]) -> Self {
+        self.sort();
+        let sets =
+            self.sets.into_iter().map(|(cell, set)| (Cell { row: rows[cell.row as usize], ..cell }, set));
+        Self { sets: sets.collect(), ..self }
+    }
+
     /// Drops the intervals before `start`, and adds the others to a column.
     pub(super) fn refill(&mut self, start: EventTime, partial: &mut Partial, column: usize) {
         self.sort();
@@ -81,6 +90,34 @@ impl RecentVisitors {
 }
 
 impl Partial {
+    /// Takes the active visitors and the readers of another partial. Returns the own row for each of its rows that has any.
+    pub(super) fn take_window(&mut self, other: Self, query: &Query) -> Result<Vec<u32>, TooManyRows> {
+        let columns: Vec<usize> = visitors_column(query).into_iter().chain(self.readers.column).collect();
+        let mut own_rows = vec![NO_ROW; other.len()];
+        for (row, own_row) in own_rows.iter_mut().enumerate() {
+            if columns.iter().all(|&at| other.measures[at].number(row) == 0) {
+                continue;
+            }
+            *own_row = self.row_like(&other, row).ok_or(TooManyRows)?;
+            for &at in &columns {
+                self.measures[at].merge_cell(*own_row as usize, (&other.measures[at], row), &mut self.memory);
+            }
+        }
+        self.take_readers(other.readers, &own_rows);
+        Ok(own_rows)
+    }
+
+    /// Returns the row with the key of a row of another partial. It is added if it is new.
+    fn row_like(&mut self, other: &Self, row: usize) -> Option<u32> {
+        let mut key: SmallVec<u32, 4> = SmallVec::new();
+        for (at, GroupColumn { values, ids }) in other.groups.iter().enumerate() {
+            key.push(self.intern(at, values.get(ids[row]), values.hash_of(ids[row]))?);
+        }
+        let own_row = Some(self.row(other.time[row], &key)).filter(|&row| row != NO_ROW)?;
+        self.fit_measures();
+        Some(own_row)
+    }
+
     /// Drops all active visitors, and the readers whose latest event is before `start`.
     pub(super) fn begin_window(&mut self, start: EventTime, query: &Query) {
         if let Some(column) = visitors_column(query).map(|at| &mut self.measures[at]) {
