@@ -13,6 +13,7 @@
 //! into a block. Damage to the surrounding record would then make the forged one valid.
 
 use bytes::Bytes;
+use lz4::block::CompressionMode;
 use prost::Message as _;
 use tidemark_model::data::blocks::block::{BlockId, ProducerId};
 use tidemark_model::data::blocks::sharding::ShardCount;
@@ -30,6 +31,8 @@ const COMPRESSED_VERSION: u32 = 2;
 /// A block with fewer events has little to share. In one with fewer bytes for each, the events share their texts already.
 const MIN_COMPRESSED_EVENTS: u32 = 8;
 const MIN_COMPRESSED_EVENT_BYTES: usize = 100;
+/// LZ4 tries every fourth position for a match.
+const COMPRESSION: CompressionMode = CompressionMode::FAST(4);
 /// Largest ratio that LZ4 can reach. A record that claims more is damaged.
 const MAX_COMPRESSION_RATIO: usize = 255;
 /// Size of the marker, salt, checksum and length.
@@ -123,7 +126,9 @@ fn compress(block: &v1::Block) -> Option<Vec<u8>> {
         return None;
     }
     let encoded = block.encode_to_vec();
-    lz4::block::compress(&encoded, None, true).ok().filter(|compressed| compressed.len() < encoded.len())
+    lz4::block::compress(&encoded, Some(COMPRESSION), true)
+        .ok()
+        .filter(|compressed| compressed.len() < encoded.len())
 }
 
 pub(crate) fn checksum(salt: Salt, covered: &[u8]) -> u32 {

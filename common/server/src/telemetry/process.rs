@@ -64,8 +64,8 @@ pub fn resident_bytes() -> Option<u64> {
 #[cfg(target_os = "linux")]
 mod linux {
     use super::TABLE;
-    use procfs::process::LimitValue;
-    use procfs::{ProcError, WithCurrentSystemInfo as _};
+    use procfs::process::{LimitValue, StatM};
+    use procfs::{FromRead as _, ProcError, WithCurrentSystemInfo as _};
     use prometheus_client::collector::Collector;
     use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
     use prometheus_client::metrics::MetricType;
@@ -77,7 +77,7 @@ mod linux {
     pub(super) struct Process;
 
     pub(super) fn resident_bytes() -> Option<u64> {
-        let pages = procfs::process::Process::myself().ok()?.statm().ok()?.resident;
+        let pages = StatM::from_file("/proc/self/statm").ok()?.resident;
         pages.checked_mul(procfs::page_size())
     }
 

@@ -7,11 +7,14 @@ mod order;
 
 use crate::data::frames::measure::{extend, push_text};
 use crate::data::wire::is_same_text;
-use id_index::IdIndex;
+use id_index::{IdIndex, NO_ID};
 use std::hint::black_box;
 use std::ops::Range;
 use std::str::Utf8Error;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// Number of lookups that are prefetched together. Their data stays in the caches until it is used.
+pub(crate) const PREFETCHED: usize = 256;
 
 /// Returns the hash under which texts are interned and ordered.
 #[inline]
@@ -80,6 +83,23 @@ impl Dictionary {
         match self.find_hashed(text, hash) {
             Some(id) => id,
             None => self.add(text, hash),
+        }
+    }
+
+    /// Interns many texts, whose cache misses overlap. `text` returns the text for a key with its hash, and `found` gets the key and the id.
+    pub(crate) fn intern_all<'a>(
+        &mut self,
+        keys: &[u32],
+        text: impl Fn(u32) -> (&'a str, u64),
+        mut found: impl FnMut(u32, u32),
+    ) {
+        let mut candidates = Vec::with_capacity(keys.len().min(PREFETCHED));
+        for keys in keys.chunks(PREFETCHED) {
+            prefetch(keys.iter().map(|&key| (&*self, text(key).1)), &mut candidates);
+            for &key in keys {
+                let (text, hash) = text(key);
+                found(key, self.intern_hashed(text, hash));
+            }
         }
     }
 
@@ -191,6 +211,22 @@ impl Dictionary {
             + self.entries.capacity() * size_of::<DictionaryEntry>()
             + self.index.heap_bytes()
     }
+}
+
+/// Lists the texts of these events whose entry in `ids` is [`NO_ID`], each once, and sets that entry to 0 until the caller has the id.
+/// No CPU could predict a branch here.
+pub(crate) fn list_unknown(texts: &[u32], events: &[u32], ids: &mut [u32], unknown: &mut Vec<u32>) {
+    unknown.resize(events.len().min(ids.len() + 1), 0);
+    let mut len = 0;
+    for &event in events {
+        let text = texts[event as usize];
+        let id = &mut ids[text as usize];
+        let is_unknown = *id == NO_ID;
+        *id = if is_unknown { 0 } else { *id };
+        unknown[len] = text;
+        len += usize::from(is_unknown);
+    }
+    unknown.truncate(len);
 }
 
 /// Loads the data for lookups of these hashes into the CPU caches. Each step uses the results of the previous one for all lookups, and no load within

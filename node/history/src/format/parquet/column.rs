@@ -81,13 +81,24 @@ impl<F: FnMut(Option<u64>)> PageSink for IntegerSink<F> {
 }
 
 pub(crate) trait AddText {
-    /// Adds a text and returns its id. Almost all texts are added once.
+    /// Adds a text and returns its id. A chunk adds almost all of its texts once.
     fn add(&mut self, text: &str) -> u32;
 }
 
 impl AddText for Dictionary {
     fn add(&mut self, text: &str) -> u32 {
         self.intern(text)
+    }
+}
+
+/// The first text must be the empty one.
+impl AddText for Vec<String> {
+    fn add(&mut self, text: &str) -> u32 {
+        if text.is_empty() {
+            return 0;
+        }
+        self.push(text.to_owned());
+        self.len() as u32 - 1
     }
 }
 

@@ -7,7 +7,7 @@ use crate::format::parquet::file::chunk_of;
 use crate::format::parquet::page::Unpacker;
 use bytes::Bytes;
 use parquet::basic::Type as Physical;
-use parquet::file::metadata::RowGroupMetaData;
+use parquet::file::metadata::{ParquetMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
 use std::ops::Range;
 use tidemark_model::data::blocks::block::ProducerId;
@@ -18,8 +18,9 @@ use tidemark_model::data::schema::Schema;
 /// Rows of one or more row groups. Integers have the form of [`TableColumn::in_memory`].
 #[derive(Default)]
 pub(crate) struct FlatEvents {
-    /// The events, without texts and blocks.
+    /// The events, without blocks.
     table: EventTable,
+    /// Takes the place of the table's texts if identities are read, which need one id for each text.
     texts: Dictionary,
     /// Ids in `texts`.
     pub(crate) producers: Vec<u32>,
@@ -30,6 +31,8 @@ pub(crate) struct FlatEvents {
     pub(crate) positions: Vec<u64>,
     pub(crate) origins: Vec<u64>,
     skips_identities: bool,
+    /// Rows that a column gets room for at once.
+    room: usize,
 }
 
 impl FlatEvents {
@@ -41,13 +44,29 @@ impl FlatEvents {
         flat
     }
 
-    /// Creates rows whose blocks and positions are not read. Only [`into_table`](Self::into_table) can use them.
+    /// Creates rows whose blocks and positions are not read. Only [`into_table`](Self::into_table) can use them, and equal texts
+    /// can have different ids.
     pub(super) fn without_identities(schema: &Schema) -> Self {
-        Self { skips_identities: true, ..Self::new(schema) }
+        let mut flat = Self { skips_identities: true, ..Self::new(schema) };
+        flat.table.texts.push(String::new());
+        flat
     }
 
     pub(crate) fn len(&self) -> usize {
         self.table.time_ms.len()
+    }
+
+    /// Adds all rows of a file. `rows` is their number in its commit.
+    pub(super) fn read_file(
+        &mut self,
+        metadata: &ParquetMetaData,
+        rows: u64,
+        columns: &TableColumns,
+        body: &Bytes,
+    ) -> Result<(), FormatError> {
+        // A damaged record can have any number, so there is room for at most one row in each byte.
+        self.room = rows.min(body.len() as u64) as usize;
+        metadata.row_groups().iter().try_for_each(|group| self.read_all(group, columns, body))
     }
 
     /// Adds all rows of a row group.
@@ -80,7 +99,11 @@ impl FlatEvents {
             }
             let chunk = chunk_of(group, at, body, &unpacker)?;
             let rows_read = if column.types().0 == Physical::BYTE_ARRAY {
-                let ids = read_texts(&chunk, wanted, &mut self.texts, 0)?;
+                let ids = if self.skips_identities {
+                    read_texts(&chunk, wanted, &mut self.table.texts, 0)?
+                } else {
+                    read_texts(&chunk, wanted, &mut self.texts, 0)?
+                };
                 self.add_texts(column, ids, before)
             } else {
                 // The times come first. Their number is proven, unlike the one that the footer declares.
@@ -116,7 +139,7 @@ impl FlatEvents {
             TableColumn::Properties => &mut table.properties,
             _ => &mut self.producers,
         };
-        append(all, before, ids)
+        append(all, before, self.room, ids)
     }
 
     /// Appends numbers after `before` rows. Returns their number.
@@ -124,6 +147,7 @@ impl FlatEvents {
         let table = &mut self.table;
         let all = match column {
             TableColumn::Time => {
+                table.time_ms.reserve(self.room.saturating_sub(before));
                 table.time_ms.extend(values.iter().map(|&time| time as i64));
                 return values.len();
             }
@@ -137,7 +161,7 @@ impl FlatEvents {
             TableColumn::Origin => &mut self.origins,
             _ => &mut self.sealed,
         };
-        append(all, before, values)
+        append(all, before, self.room, values)
     }
 
     /// Returns the block of a row, without events.
@@ -154,6 +178,9 @@ impl FlatEvents {
 
     /// Returns the events without blocks.
     pub(crate) fn into_table(self) -> EventTable {
+        if self.skips_identities {
+            return self.table;
+        }
         EventTable { texts: self.texts.iter().map(str::to_owned).collect(), ..self.table }
     }
 
@@ -177,10 +204,11 @@ fn has_only_nulls(group: &RowGroupMetaData, column: usize) -> bool {
 }
 
 /// Appends values after `before` rows. Returns their number.
-fn append<T: Copy + Default>(column: &mut Vec<T>, before: usize, values: Vec<T>) -> usize {
-    if before == 0 {
+fn append<T: Copy + Default>(column: &mut Vec<T>, before: usize, room: usize, values: Vec<T>) -> usize {
+    if before == 0 && values.len() >= room {
         *column = values;
     } else {
+        column.reserve(room.saturating_sub(column.len()));
         column.resize(before, T::default());
         column.extend(values);
     }

@@ -46,7 +46,8 @@ pub(super) fn open_table(
     open_file(segment, bytes)
 }
 
-/// Reads the events of a table in the order of its rows, without their blocks. Returns `None` if the table has another schema.
+/// Reads the events of a table in the order of its rows, without their blocks. Equal texts can have different ids.
+/// Returns `None` if the table has another schema.
 pub(crate) fn read_events(
     segment: &v1::Segment,
     bytes: &Bytes,
@@ -58,9 +59,8 @@ pub(crate) fn read_events(
         return Ok(None);
     }
     let mut flat = FlatEvents::without_identities(schema);
-    for group in metadata.row_groups() {
-        flat.read_all(group, &columns, &body).map_err(|error| error.unreadable(&segment.path))?;
-    }
+    flat.read_file(&metadata, segment.rows, &columns, &body)
+        .map_err(|error| error.unreadable(&segment.path))?;
     if flat.len() as u64 != segment.rows {
         return Err(FormatError::from("it has another number of events than its commit says")
             .unreadable(&segment.path));
@@ -72,9 +72,7 @@ fn read(segment: &v1::Segment, metadata: &ParquetMetaData, body: &Bytes) -> Resu
     let (head, columns) = read_columns(metadata)?;
     let index = TableIndex::read(metadata, columns, segment, head.shards)?;
     let mut flat = FlatEvents::new(&head.schema);
-    for group in metadata.row_groups() {
-        flat.read_all(group, &index.columns, body)?;
-    }
+    flat.read_file(metadata, segment.rows, &index.columns, body)?;
     let (mut blocks, block_of_row) = blocks_of(&flat)?;
     add_rejected(&mut blocks, &index, body)?;
     if (blocks.len() as u64, flat.len() as u64) != (segment.table_blocks, segment.rows) {

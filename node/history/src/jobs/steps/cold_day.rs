@@ -153,6 +153,7 @@ impl DaySlices {
     fn add_events(&mut self, table: &EventTable) {
         let bucket_of =
             |event: u32| BucketStart::containing(EventTime::from_unix_ms(table.time_ms[event as usize]));
+        // A site with several ids comes several times, and finds its builder by its name.
         let by_site = order_by(&[&table.site], table.site.len());
         for events in by_site.chunk_by(|&a, &b| table.site[a as usize] == table.site[b as usize]) {
             let site = &table.texts[table.site[events[0] as usize] as usize];

@@ -87,6 +87,12 @@ impl RowComparison<'_> {
                 }
             }
             report.cells += common.len() as u64;
+            if let (MeasureColumn::Integers(stored), MeasureColumn::Integers(recounted)) =
+                (&stored, &recounted)
+                && stored == recounted
+            {
+                continue;
+            }
             for &(row, place) in &common {
                 let cells = [Cell::new(&stored, row), Cell::new(&recounted, row)];
                 if cells[0].differs_from(cells[1]) {

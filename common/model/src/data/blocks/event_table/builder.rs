@@ -1,13 +1,14 @@
 //! Converts blocks to a table.
 
 use super::more::collect_more;
-use super::{EventTable, TableBlock, UNKNOWN};
+use super::{EventTable, TableBlock};
 use crate::data::blocks::block::{BlockError, BlockId, DecodedBlock, JoinedBlocks, Page};
 use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::blocks::hot_keys::unsalted_url;
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::blocks::slice::BlockPart;
-use crate::data::frames::dictionary::Dictionary;
+use crate::data::frames::dictionary::id_index::NO_ID;
+use crate::data::frames::dictionary::{Dictionary, hash_text, list_unknown};
 use crate::data::schema::Schema;
 use serde_json::Value;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub struct EventTableBuilder {
 }
 
 /// Page of a block, in the form of the table's columns.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct TablePage {
     site: u32,
     url: u32,
@@ -133,18 +134,22 @@ impl EventTableBuilder {
     fn push_events(&mut self, block: &DecodedBlock, events: &[u32]) {
         let Self { schema, texts, ids, pages, table, property_bytes, .. } = self;
         ids.clear();
-        ids.resize(block.text_count(), UNKNOWN);
-        let mut ids = BlockTexts { block, ids, texts };
+        ids.resize(block.text_count(), NO_ID);
+        let mut ids = BlockTexts { block, ids, texts, unknown: Vec::new() };
         let before = table.site.len();
         let capacity = table.site.capacity();
         pages.clear();
-        pages.resize(block.pages.len(), TablePage { site: UNKNOWN, url: 0, salt: 0 });
+        pages.resize(block.pages.len(), TablePage::default());
         let mut has_salts = false;
-        for page in pick(&block.page, events).map(|page| page as usize) {
-            if pages[page].site == UNKNOWN {
-                pages[page] = ids.page(block.pages[page]);
-                has_salts |= pages[page].salt != 0;
-            }
+        let mut used_pages = Vec::new();
+        list_unknown(&block.page, events, &mut vec![NO_ID; block.pages.len()], &mut used_pages);
+        // The name of a salted page is no text of the table.
+        let urls = pick(&block.pages, &used_pages).map(|page| page.url);
+        let urls = Vec::from_iter(urls.filter(|&url| unsalted_url(block.text(url)).is_none()));
+        ids.intern_column(&urls, &Vec::from_iter(0..urls.len() as u32));
+        for page in used_pages.into_iter().map(|page| page as usize) {
+            pages[page] = ids.page(block.pages[page]);
+            has_salts |= pages[page].salt != 0;
         }
         let event_pages = pick(&block.page, events).map(|page| pages[page as usize]);
         table.site.extend(event_pages.clone().map(|page| page.site));
@@ -152,14 +157,13 @@ impl EventTableBuilder {
         if has_salts {
             padded(&mut table.salt, before, capacity).extend(event_pages.map(|page| page.salt));
         }
-        table.kind.extend(pick(&block.kind, events).map(|text| ids.id(text)));
+        table.kind.extend(ids.column(&block.kind, events));
         table.time_ms.extend(pick(&block.time_ms, events));
         table.visitor.extend(pick(&block.visitor, events));
         let mut known_columns = 0;
         for dimension in &block.dimensions {
             let Some(at) = schema.dimension_index(&dimension.name) else { continue };
-            padded(&mut table.dimensions[at], before, capacity)
-                .extend(pick(&dimension.ids, events).map(|text| ids.id(text)));
+            padded(&mut table.dimensions[at], before, capacity).extend(ids.column(&dimension.ids, events));
             known_columns += 1;
         }
         for value in &block.values {
@@ -184,7 +188,10 @@ impl EventTableBuilder {
 
     /// Adds the events of a table with the same schema after the previous ones.
     pub fn push_table(&mut self, mut other: EventTable) {
-        let ids: Vec<u32> = other.texts.iter().map(|text| self.texts.intern(text)).collect();
+        let hashes = Vec::from_iter(other.texts.iter().map(|text| hash_text(text)));
+        let hashed = |text: u32| (other.texts[text as usize].as_str(), hashes[text as usize]);
+        let mut ids = Vec::with_capacity(hashes.len());
+        self.texts.intern_all(&Vec::from_iter(0..hashes.len() as u32), hashed, |_, id| ids.push(id));
         let before = self.len();
         let capacity = self.table.site.capacity();
         let (texts, numbers) = self.table.columns_mut();
@@ -235,16 +242,32 @@ impl EventTableBuilder {
 /// Translator of a block's texts to those of a table. It interns each text when an event first uses it.
 struct BlockTexts<'a> {
     block: &'a DecodedBlock,
-    /// By text of the block: the id in `texts`, or [`UNKNOWN`].
+    /// By text of the block: the id in `texts`, or [`NO_ID`].
     ids: &'a mut [u32],
     texts: &'a mut Dictionary,
+    /// Buffer for the new texts of a column.
+    unknown: Vec<u32>,
 }
 
 impl BlockTexts<'_> {
+    /// Returns the ids for the texts of these events.
+    fn column(&mut self, texts: &[u32], events: &[u32]) -> impl Iterator<Item = u32> {
+        self.intern_column(texts, events);
+        let ids = &*self.ids;
+        pick(texts, events).map(|text| ids[text as usize])
+    }
+
+    fn intern_column(&mut self, column: &[u32], events: &[u32]) {
+        let Self { block, ids, texts, unknown } = self;
+        list_unknown(column, events, ids, unknown);
+        let hashed = |text: u32| (block.text(text), block.text_hashes[text as usize]);
+        texts.intern_all(unknown, hashed, |text, id| ids[text as usize] = id);
+    }
+
     #[inline]
     fn id(&mut self, text: u32) -> u32 {
         let id = &mut self.ids[text as usize];
-        if *id == UNKNOWN {
+        if *id == NO_ID {
             *id = self.texts.intern_hashed(self.block.text(text), self.block.text_hashes[text as usize]);
         }
         *id

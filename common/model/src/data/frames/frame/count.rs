@@ -11,14 +11,11 @@ use crate::data::blocks::checksum::EventsChecksum;
 use crate::data::events::event::{MAX_DIMENSION_BYTES, is_sealed_late};
 use crate::data::frames::active::{INTERVAL_MS, MAX_DELAY, interval_of};
 use crate::data::frames::cardinality::UNSET_ID;
-use crate::data::frames::dictionary::prefetch;
+use crate::data::frames::dictionary::id_index::NO_ID;
+use crate::data::frames::dictionary::{PREFETCHED, list_unknown, prefetch};
 use crate::data::schema::is_of_person;
 use crate::data::time::BucketStart;
 use std::sync::Arc;
-
-const UNKNOWN: u32 = u32::MAX;
-/// Number of lookups per step. Prefetched data stays in the caches until it is used.
-const STEP: usize = 256;
 
 /// Number of events from which a bucket groups its rows by site while it counts. The rows of smaller buckets are grouped when the next bucket begins.
 const GROUP_FROM: usize = 4_096;
@@ -86,7 +83,7 @@ impl Frame {
         }
         scratch.distinct.clear();
         scratch.id_of_text.clear();
-        scratch.id_of_text.resize(block.text_count(), UNKNOWN);
+        scratch.id_of_text.resize(block.text_count(), NO_ID);
         for dimension in &block.dimensions {
             if let Some(index) = self.schema.dimension_index(&dimension.name) {
                 self.resolve_dimension(index, &BlockDimension { block, dimension, events }, scratch);
@@ -100,16 +97,16 @@ impl Frame {
     fn resolve_pages(&mut self, block: &DecodedBlock, events: &[u32], scratch: &mut CountScratch) {
         let CountScratch { distinct, pages, candidates, .. } = scratch;
         pages.clear();
-        pages.resize(block.pages.len(), (UNKNOWN, UNKNOWN));
+        pages.resize(block.pages.len(), (NO_ID, NO_ID));
         distinct.clear();
         for &event in events {
             let page = block.page[event as usize];
             // Marks the page as seen until it is looked up.
-            if std::mem::replace(&mut pages[page as usize].0, 0) == UNKNOWN {
+            if std::mem::replace(&mut pages[page as usize].0, 0) == NO_ID {
                 distinct.push(page);
             }
         }
-        for step in distinct.chunks(STEP) {
+        for step in distinct.chunks(PREFETCHED) {
             self.pages.prefetch(step.iter().map(|&page| block.pages[page as usize].hash), candidates);
             for &at in step {
                 let page = block.pages[at as usize];
@@ -144,18 +141,18 @@ impl Frame {
         let CountScratch { distinct, candidates, id_of_text, dimensions, .. } = scratch;
         // A dimension has few of the block's texts, so only the entries of the previous one are reset.
         for text in distinct.drain(..) {
-            id_of_text[text as usize] = UNKNOWN;
+            id_of_text[text as usize] = NO_ID;
         }
-        mark_distinct(&dimension.ids, events, id_of_text, distinct);
+        list_unknown(&dimension.ids, events, id_of_text, distinct);
         let dictionary = &mut self.dictionaries[index];
         let hash_of = |text: u32| block.text_hashes[text as usize];
         let mut new = 0;
-        for texts in distinct.chunks(STEP) {
+        for texts in distinct.chunks(PREFETCHED) {
             prefetch(texts.iter().map(|&text| (&**dictionary, hash_of(text))), candidates);
             for &text in texts {
                 let existing = dictionary.find_hashed(block.text(text), hash_of(text));
                 new += usize::from(existing.is_none());
-                id_of_text[text as usize] = existing.unwrap_or(UNKNOWN);
+                id_of_text[text as usize] = existing.unwrap_or(NO_ID);
             }
         }
         if new > 0 {
@@ -163,7 +160,7 @@ impl Frame {
             for &text in &*distinct {
                 let id = &mut id_of_text[text as usize];
                 let value = block.text(text);
-                if *id == UNKNOWN {
+                if *id == NO_ID {
                     let fits = value.len() <= MAX_DIMENSION_BYTES;
                     *id = if fits { dictionary.intern_hashed(value, hash_of(text)) } else { UNSET_ID };
                 }
@@ -194,7 +191,7 @@ impl Frame {
         columns.kind.extend(scratch.kinds.iter().map(|&kind| u64::from(kind)));
         columns.visitor.extend(events.iter().map(|&event| block.visitor[event as usize]));
         // Events of one kind are mostly adjacent.
-        let mut last_kind = UNKNOWN;
+        let mut last_kind = NO_ID;
         let mut is_person = false;
         let kinds = &self.kinds;
         let start = self.start;
@@ -250,18 +247,6 @@ impl Frame {
             facts.newest_event_ms = facts.newest_event_ms.max(Some(block.time_ms[event as usize]));
         }
     }
-}
-
-/// Lists the distinct texts of these events, and marks them as seen until they are looked up. No CPU could predict a branch here.
-fn mark_distinct(texts: &[u32], events: &[u32], id_of_text: &mut [u32], distinct: &mut Vec<u32>) {
-    distinct.resize(events.len().min(id_of_text.len() + 1), 0);
-    let mut len = 0;
-    for &event in events {
-        let text = texts[event as usize];
-        distinct[len] = text;
-        len += usize::from(std::mem::replace(&mut id_of_text[text as usize], UNSET_ID) == UNKNOWN);
-    }
-    distinct.truncate(len);
 }
 
 /// Appends the ids for the texts of these events.

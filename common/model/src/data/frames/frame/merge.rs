@@ -164,11 +164,16 @@ impl<'a> MovedRows<'a> {
         let mut columns = Vec::with_capacity(self.frames.len());
         let mut new_ids: Vec<Vec<u32>> = Vec::with_capacity(self.frames.len());
         for (column, old) in self.frames.iter().map(|frame| column_of(frame)) {
-            let new_id = |id: u32| {
-                let existing = names.find_hashed(old.get(id), old.hash_of(id));
-                existing.unwrap_or_else(|| Arc::make_mut(names).intern_hashed(old.get(id), old.hash_of(id)))
-            };
-            new_ids.push((0..old.len() as u32).map(new_id).collect());
+            let mut ids = Vec::with_capacity(old.len());
+            if old.iter().eq(names.iter().take(old.len())) {
+                // Dimensions without values keep sharing one dictionary.
+                ids.extend(0..old.len() as u32);
+            } else {
+                let hashed = |id| (old.get(id), old.hash_of(id));
+                Arc::make_mut(names)
+                    .intern_all(&Vec::from_iter(0..old.len() as u32), hashed, |_, id| ids.push(id));
+            }
+            new_ids.push(ids);
             columns.push(column);
         }
         if let Some(names) = Arc::get_mut(names) {

@@ -239,6 +239,14 @@ impl<'a> SiteRows<'a> {
         }
     }
 
+    /// Returns false if no event of the frame has the kind or the value of a measure.
+    pub(super) fn may_have(&self, measure: &Measure) -> bool {
+        let Cells::Events(events) = &self.frame.columns.cells else { return true };
+        let value = measure.aggregate.value().and_then(|name| self.frame.schema.value_index(name));
+        self.frame.kinds.iter().any(|kind| measure.counts(kind))
+            && value.is_none_or(|at| !events.values[at].is_zero())
+    }
+
     /// Returns a count or sum by URL, or zeros if the frame lacks the measure. For distinct visitors it returns an upper bound: those of all rows added
     /// up. `urls` has the URL of each row. It may be left out for all rows of the site.
     pub(crate) fn sums_by_url(&self, measure: &Measure, urls: Option<&[u32]>) -> Vec<u64> {

@@ -135,8 +135,8 @@ fn add_up(site: &SiteRows<'_>, measure: &Measure, rows: TargetRows<'_>, len: usi
 
 /// Returns the events that add to a count or sum, with their amounts. `each` has the positions of all events.
 fn amounts(site: &SiteRows<'_>, measure: &Measure, each: &[u32]) -> Vec<(usize, u64)> {
-    let Some(MeasureColumn::Integers(all)) =
-        is_sum(measure).then(|| add_up(site, measure, TargetRows::Each(each), each.len()))
+    let Some(MeasureColumn::Integers(all)) = (is_sum(measure) && site.may_have(measure))
+        .then(|| add_up(site, measure, TargetRows::Each(each), each.len()))
     else {
         return Vec::new();
     };
