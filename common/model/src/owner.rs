@@ -1,4 +1,4 @@
-//! Settings that owners change while the cluster runs: sites, people, tokens, mails, corrections and imports.
+//! Settings that owners change while the cluster runs: sites, people, tokens, mails, corrections and imports. Editors add saved views.
 //!
 //! Their rules span several records. A link works once, and two owners who remove each other must not both succeed. So all records are one
 //! numbered version, which a change replaces as a whole:
@@ -14,6 +14,7 @@ pub mod import;
 pub mod links;
 #[cfg(test)]
 mod tests;
+pub mod view;
 
 pub use tidemark_proto::v1::owner_record::Content;
 
@@ -32,7 +33,7 @@ use tidemark_proto::v1;
 pub enum Role {
     /// Reads all numbers.
     Viewer,
-    /// Changes goals, notes and shared links.
+    /// Changes goals, notes, saved views and shared links.
     Editor,
     /// Sees single events, and changes the settings.
     Owner,

@@ -9,6 +9,7 @@ import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";
 import { FilterChips } from "./frame/filter-chips";
 import { Ranges, Versus } from "./frame/ranges";
+import { ReportHead } from "./frame/report-head";
 import { SHORTCUTS, VIEW_TRAITS, applicableFilters } from "./frame/views";
 import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
@@ -18,7 +19,7 @@ import { type Address, type Filters, isSite, toggleFilter } from "./state/addres
 import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
 import { focusFilters } from "./parts/focus";
 import { linkTo } from "./parts/link";
-import { hidesMinutes, isUnderAnHour } from "./queries/few-readers";
+import { hasMinutes, hidesMinutes } from "./queries/few-readers";
 import { rangeOf, rangeProblem, todayOf } from "./state/ranges";
 import type { Schema } from "./state/schema";
 import { useSharedLink } from "./state/shared-link";
@@ -30,6 +31,7 @@ import { knownSites, listRecords } from "./state/records";
 import { Installation, useInstallation, useIsOwner } from "./state/settings";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
+const SavedViews = lazy(async () => (await import("./frame/saved-views")).SavedViews);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);
 const UrlView = lazy(async () => (await import("./views/url")).UrlView);
@@ -131,6 +133,7 @@ export function App() {
         </>
       )}
       <main class={isBoard ? "page board-page" : "page"} id="main" tabIndex={-1}>
+        {zone && <ReportHead title={titleOf(address)} address={{ ...address, site }} />}
         <ConnectionBanner connection={connection} />
         {!isBoard && !isEmpty && !isRemoved && (
           <div class="toolbar">
@@ -153,6 +156,15 @@ export function App() {
                 schema={schema}
                 navigate={navigate}
                 onClose={() => setFiltering(false)}
+              />
+            )}
+            {hasRange && isFiltering && !link && (
+              <SavedViews
+                address={{ ...address, site }}
+                onChoose={(where) => {
+                  setFilters(where);
+                  setFiltering(false);
+                }}
               />
             )}
             <FilterChips
@@ -253,8 +265,7 @@ function isWithheld({ view, range, where }: Address): boolean {
   if (!hidesMinutes(where)) return false;
   if (!VIEW_TRAITS[view].hasRange) return true;
   const now = Date.now() / 1_000;
-  const shown = rangeOf(range, todayOf(now));
-  return shown.granularity === "5m" || isUnderAnHour(shown, now);
+  return hasMinutes(rangeOf(range, todayOf(now)), now);
 }
 
 function HoursOnly({ address, navigate }: Pick<ViewOptions, "address" | "navigate">) {

@@ -28,7 +28,7 @@ impl Reader {
         let owner = match caller {
             Caller::Link(link) => Owner::links(&link.site).and(
                 "link",
-                &format!("{} {:?} {}", link.site, link.filter, link.expires),
+                &format!("{} {:?} {}", link.site, link.filters, link.expires),
                 link_share,
             ),
             Caller::Token(grant) => Owner::default().and("site", site, site_share).and(

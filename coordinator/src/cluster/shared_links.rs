@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::owner::view::link_filters;
 use tidemark_proto::v1;
 use tidemark_server::access::Access;
-use tidemark_server::access::caller::{LinkFilter, LinkGrant};
+use tidemark_server::access::caller::LinkGrant;
 use tidemark_server::access::token::hash_secret;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::sync::{Notify, watch};
@@ -154,10 +155,11 @@ fn content_id(link: &v1::SharedLink) -> String {
 }
 
 fn new_grant(link: v1::SharedLink) -> LinkGrant {
-    let v1::SharedLink { site, dimension, value, origins, expires_ms, .. } = link;
+    let filters = link_filters(&link);
+    let v1::SharedLink { site, origins, expires_ms, .. } = link;
     LinkGrant {
         site,
-        filter: (!dimension.is_empty()).then_some(LinkFilter { dimension, value }),
+        filters,
         origins,
         expires: EventTime::from_unix_ms(expires_ms),
         ended: CancellationToken::new(),

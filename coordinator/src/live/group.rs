@@ -39,9 +39,9 @@ pub(super) struct GroupKey {
     fallback_for: Option<(usize, usize)>,
     interval: Duration,
     is_in_screen: bool,
-    /// Shared links get fewer facts than other subscribers, and their filter restricts inner queries.
+    /// Shared links get fewer facts than other subscribers, and their filters restrict inner queries.
     link_scope: Option<LinkScope>,
-    link_filter: Option<Vec<u8>>,
+    link_filters: Vec<u8>,
 }
 
 /// Returns true if two subscriptions of a screen belong to one group. Nodes read the same files for them, whatever their other filters.
@@ -87,7 +87,7 @@ impl Group {
             interval: self.interval,
             is_in_screen: self.is_in_screen,
             link_scope: LinkScope::for_caller(caller),
-            link_filter: link_scope::filter(caller).map(|filter| filter.encode_to_vec()),
+            link_filters: link_scope::to_key(link_scope::filters(caller)),
         }
     }
 }

@@ -91,7 +91,7 @@ impl Upstream {
         });
         let task = UpstreamTask {
             reader: Reader::new(queries[0].site().name(), caller),
-            scope: link_scope::filter(caller),
+            scope: link_scope::filters(caller).to_vec(),
             is_uncorrected: queries[0].wire().uncorrected,
             period_seconds: queries.iter().map(|query| period_seconds(query.wire())).fold(u64::MAX, u64::min),
             idle: queries
@@ -139,7 +139,7 @@ fn period_seconds(query: &v1::Query) -> u64 {
 /// Background task of an upstream.
 struct UpstreamTask {
     reader: Reader,
-    scope: Option<v1::Filter>,
+    scope: Vec<v1::Filter>,
     is_uncorrected: bool,
     /// Cards that are in no round.
     idle: Vec<Card>,

@@ -8,6 +8,7 @@ mod viewed;
 pub(crate) use viewed::LinkQuery;
 
 use super::AnswerError;
+use prost::Message as _;
 use std::borrow::Cow;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -23,7 +24,6 @@ use tidemark_model::query::stories::fields::FactField;
 use tidemark_model::query::{DEFAULT_LIMIT, Query, QueryError, split_ratio, split_statistic};
 use tidemark_model::usual::Mode;
 use tidemark_proto::v1::{self, Cause, value::Kind};
-use tidemark_server::access::caller::LinkFilter;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
 
@@ -85,18 +85,26 @@ const MEASURES: &[&str] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum LinkScope {
     WholeSite,
-    /// One author or section.
+    /// The events that pass its filters.
     Filtered,
 }
 
-/// Returns the filter of a link to one author or section. It also applies to the queries for the facts of pages and for the usual.
-pub(crate) fn filter(caller: &Caller) -> Option<v1::Filter> {
-    let Caller::Link(link) = caller else { return None };
-    let LinkFilter { dimension, value } = link.filter.as_ref()?;
-    Some(v1::Filter { dimension: dimension.clone(), r#in: vec![value.clone()], ..v1::Filter::default() })
+/// Returns the filters of a caller's link. They also apply to the queries for the facts of pages and for the usual.
+pub(crate) fn filters(caller: &Caller) -> &[v1::Filter] {
+    if let Caller::Link(link) = caller { &link.filters } else { &[] }
 }
 
-/// Returns the query of a link with the link's filter, and that of any other caller as it is. Idempotent.
+/// Returns true if these filters can select a single reader.
+pub(crate) fn has_few_readers(filters: &[v1::Filter]) -> bool {
+    filters.iter().any(|filter| OF_FEW_READERS.contains(&filter.dimension.as_str()))
+}
+
+/// Returns bytes that differ for different filters, so that no cache serves two scopes.
+pub(crate) fn to_key(filters: &[v1::Filter]) -> Vec<u8> {
+    filters.iter().flat_map(v1::Filter::encode_length_delimited_to_vec).collect()
+}
+
+/// Returns the query of a link with the link's filters, and that of any other caller as it is. Idempotent.
 ///
 /// Call it before parsing: the parser's errors list the whole schema.
 pub(crate) fn restrict<'a>(
@@ -115,18 +123,14 @@ pub(crate) fn restrict<'a>(
         return Ok(Cow::Borrowed(query));
     }
     let mut query = query.clone();
-    if let Some(filter) = filter(caller)
-        && !query.filters.contains(&filter)
-    {
-        query.filters.push(filter);
-    }
     if query.measures.is_empty() {
         query.measures.extend(schema.measures().first().map(|default| default.name.clone()));
     }
-    let only_views = viewed::filters(&query, schema);
-    query.filters.retain(|filter| !only_views.contains(filter));
+    // The maker of a link may filter by a field that its readers may not name.
+    let imposed = [filters(caller), &viewed::filters(&query, schema)].concat();
+    query.filters.retain(|filter| !imposed.contains(filter));
     scope.check_names(&query, schema)?;
-    query.filters.extend(only_views);
+    query.filters.extend(imposed);
     Ok(Cow::Owned(query))
 }
 
@@ -173,11 +177,11 @@ impl LinkScope {
     /// Returns `None` for a caller without a link.
     pub(crate) fn for_caller(caller: &Caller) -> Option<Self> {
         let Caller::Link(link) = caller else { return None };
-        Some(if link.filter.is_some() { Self::Filtered } else { Self::WholeSite })
+        Some(if link.filters.is_empty() { Self::WholeSite } else { Self::Filtered })
     }
 
     fn shows_dimension(self, name: &str) -> bool {
-        // The previous page may be that of another author.
+        // The previous page may be outside of the filters.
         DIMENSIONS.contains(&name) || (name == PREVIOUS_URL && self == Self::WholeSite)
     }
 

@@ -8,6 +8,7 @@ use crate::admission::{Held, Job, Lease, Turn, rows_bytes, run_in_place};
 use crate::cluster::fanout::Deadline;
 use crate::cluster::peers::Peers;
 use crate::cluster::settings::{self, FollowedSettings};
+use crate::query::link_scope;
 use crate::query::{
     AnswerError, Form, LONG_TIMEOUT, LONGEST_TIMEOUT, Merged, QueryService, RefreshCache, has_long_range,
     is_export_page, request_bytes,
@@ -51,7 +52,7 @@ pub(crate) struct Asker {
 struct Evaluation {
     screens: Arc<ScreenService>,
     job: Job,
-    scope: Option<v1::Filter>,
+    scope: Vec<v1::Filter>,
     followed: Arc<FollowedSettings>,
     is_uncorrected: bool,
     now: EventTime,
@@ -88,11 +89,11 @@ struct Reused<T> {
 }
 
 impl Asker {
-    /// Starts an evaluation. `scope` is the filter of a shared link.
+    /// Starts an evaluation. `scope` has the filters of a shared link.
     pub(crate) fn new(
         screens: &Arc<ScreenService>,
         job: Job,
-        scope: Option<v1::Filter>,
+        scope: Vec<v1::Filter>,
         is_uncorrected: bool,
         caller_timeout: Option<Duration>,
     ) -> Self {
@@ -136,8 +137,8 @@ impl Asker {
         &self.evaluation.job
     }
 
-    pub(crate) fn scope(&self) -> Option<&v1::Filter> {
-        self.evaluation.scope.as_ref()
+    pub(crate) fn scope(&self) -> &[v1::Filter] {
+        &self.evaluation.scope
     }
 
     pub(crate) fn now(&self) -> EventTime {
@@ -359,11 +360,13 @@ impl Asker {
     }
 
     fn within_scope(&self, plan: Plan) -> Result<Plan, QueryError> {
-        let Some(scope) = self.scope().filter(|scope| !plan.wire.filters.contains(scope)) else {
+        let lacking = self.scope().iter().filter(|filter| !plan.wire.filters.contains(filter));
+        let lacking = Vec::from_iter(lacking.cloned());
+        if lacking.is_empty() {
             return Ok(plan);
-        };
+        }
         let mut scoped = Arc::unwrap_or_clone(plan.wire);
-        scoped.filters.push(scope.clone());
+        scoped.filters.extend(lacking);
         self.plan(&scoped)
     }
 
@@ -488,7 +491,7 @@ impl Asker {
         let key = Key {
             owner: cache_owner(site, self.job().is_for_link()),
             range,
-            scope: self.scope().map(v1::Filter::encode_to_vec).unwrap_or_default(),
+            scope: link_scope::to_key(self.scope()),
             settings: self.settings_digest(&site_key(site)),
             kind: TypeId::of::<T>(),
             name,

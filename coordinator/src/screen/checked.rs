@@ -275,7 +275,13 @@ async fn keep_viewed(
             Ok(answer.value)
         }
     };
-    let link_query = LinkQuery { wire: &plan.wire, parsed: &plan.query, schema: asker.schema(), ask };
+    let link_query = LinkQuery {
+        wire: &plan.wire,
+        parsed: &plan.query,
+        scope: asker.scope(),
+        schema: asker.schema(),
+        ask,
+    };
     let viewed = {
         let mut keeping = Box::pin(link_query.keep_viewed(value));
         poll_fn(|context| run_in_place(lease.bytes(), || keeping.as_mut().poll(context))).await?

@@ -244,7 +244,7 @@ impl<'a> FactFinder<'a> {
         // Without stamps, no cache keeps that look. The filter of a link makes it read all events.
         let pays = urls.len() > FEW_PAGES
             && stamps.0.iter().any(|(range, stamp)| !range.is_empty() && stamp.is_some())
-            && self.asker.scope().is_none();
+            && self.asker.scope().is_empty();
         let Some(fact) = self.source.summarized_fact().filter(|_| pays) else { return Ok(()) };
         let started = Instant::now();
         let Some(agreement) = agreement::load(self.asker, &self.source, fact).await? else { return Ok(()) };

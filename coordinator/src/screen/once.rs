@@ -171,7 +171,13 @@ impl ScreenService {
         caller_timeout: Option<Duration>,
     ) -> Result<Asker, AnswerError> {
         let job = self.queries.admit_for(&Reader::new(query.site().name(), caller))?;
-        Ok(Asker::new(self, job, link_scope::filter(caller), query.wire().uncorrected, caller_timeout))
+        Ok(Asker::new(
+            self,
+            job,
+            link_scope::filters(caller).to_vec(),
+            query.wire().uncorrected,
+            caller_timeout,
+        ))
     }
 }
 

@@ -6,6 +6,7 @@ mod why;
 use super::{Asker, add_gaps, goals};
 use crate::admission::{Lease, rows_bytes, run_in_place};
 use crate::query::AnswerError;
+use crate::query::link_scope;
 use futures::future::{BoxFuture, join_all, try_join, try_join_all};
 use tidemark_model::plan::Plan;
 use tidemark_model::query::answer::size::VALUE_BYTES;
@@ -14,7 +15,7 @@ use tidemark_model::usual::ages::{Ages, lists_pages};
 use tidemark_model::usual::counted::Doubt;
 use tidemark_model::usual::period::{self, Period};
 use tidemark_model::usual::shares::Shares;
-use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part, WHY};
+use tidemark_model::usual::{Completeness, EarlierWeeks, Mode, Part, Reason, WHY};
 use tidemark_proto::v1;
 
 pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
@@ -27,16 +28,25 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
             if !lists_pages(wire) {
                 return Ok(answer);
             }
-            stories::judge(asker, &Ages::new(mode, wire, query, asker.schema()), answer).await
+            stories::judge(asker, &ages(asker, mode, plan), answer).await
         }
         Mode::Age => {
-            let ages = Ages::new(mode, wire, query, asker.schema());
+            let ages = ages(asker, mode, plan);
             let own = ask(asker, &ages.own_query()).await?;
             reserve_columns(asker, &own, own.rows.len())?;
             stories::judge(asker, &ages, own).await
         }
         Mode::Share(_) | Mode::Previous => compare_shares(asker, mode, wire, query).await,
     }
+}
+
+fn ages<'a>(asker: &Asker, mode: Mode, plan: &'a Plan) -> Ages<'a> {
+    let mut ages = Ages::new(mode, &plan.wire, &plan.query, asker.schema());
+    // A story's age can begin with its first view in the scope, and would tell when one reader has opened it.
+    if link_scope::has_few_readers(asker.scope()) {
+        ages.obstacle = Some(Reason::NotComparable);
+    }
+    ages
 }
 
 /// Notes in the facts of a plain `versus` if the earlier range was hardly counted. The numbers are right anyway, so no error is passed on.

@@ -10,7 +10,7 @@ use crate::detection::outbox::{Outbox, forget_old};
 use crate::reading::views::{ReadError, ViewsReader};
 use crate::reading::why;
 use crate::status::SharedStatus;
-use crate::summary::schedule::SummarySchedule;
+use crate::summary::schedule::{Audience, SummarySchedule};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
@@ -99,7 +99,9 @@ impl AlertTask {
                 && self.summary.is_time(&self.queries, &self.alert)
                 && self.queries.is_on_duty(&self.alert.name).await
             {
-                self.summary.send(&self.queries, &self.alert, self.deliveries.clone()).await;
+                let everyone =
+                    Audience { view: v1::SavedView::default(), deliveries: self.deliveries.clone() };
+                self.summary.send(&self.queries, &self.alert, vec![everyone]).await;
             }
         }
     }

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Pairs, set_once};
+use tidemark_proto::v1;
 use tidemark_server::access::Requirement;
 use tidemark_server::routes::Shape::{self, Boolean, List, Object, Text};
 use tidemark_server::routes::{Content, Field, Route, Routes};
@@ -59,7 +60,7 @@ async fn send(
     let api = &route.api;
     let interval = alert.summary.unwrap_or(SummaryInterval::Daily);
     let period = interval.last_ended(api.now(), &api.calendar(&alert.site));
-    let summary = Summary::read(api, &alert.site, interval, period).await?;
+    let summary = Summary::read(api, &alert.site, &v1::SavedView::default(), interval, period).await?;
     let message = summary.message(alert, alert.dashboard_url(api).as_ref(), Occasion::Test, api.now());
     let result = |(receiver, error): (String, Option<String>)| json!({ "receiver": receiver, "delivered": error.is_none(), "error": error });
     let receivers: Vec<Value> = delivery::send_once(alert, &message).await.into_iter().map(result).collect();

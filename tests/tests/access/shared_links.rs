@@ -1,13 +1,14 @@
 //! Shared links in a whole cluster. `routes/shared_link.rs` walks through all routes with one.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod any_view;
 mod only_views;
 mod stories;
 
 use super::tenants::until;
 use crate::answers::notes::{delete, listed};
 use prost::Message as _;
-use reqwest::Response;
+use reqwest::{Method, Response};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -244,6 +245,60 @@ async fn only_its_maker_sees_the_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_named_origins_may_call_a_link_and_none_with_a_session() {
+    let cluster = newsroom(1, noon()).await;
+    let (link, _) = share(&cluster, json!({ "origins": ["https://a.example", "https://*.b.example"] })).await;
+    let address = &cluster.http_address;
+    for (path, origin, is_allowed) in [
+        (link.as_str(), "https://a.example", true),
+        (&link, "https://x.y.b.example", true),
+        (&link, "http://a.example", false),
+        (&link, "https://a.example:8443", false),
+        (&link, "https://x.a.example", false),
+        (&link, "https://xb.example", false),
+        (&link, "https://x.b.example.org", false),
+        (&link, "null", false),
+        ("/v1/shared/made-up/", "https://a.example", false),
+        ("/", "https://a.example", false),
+    ] {
+        for method in [Method::GET, Method::OPTIONS] {
+            let request = client(address).request(method, format!("http://{address}{path}{QUERY}"));
+            let reply = request.header("origin", origin).send().await.unwrap();
+            let allowed = reply.headers().get("access-control-allow-origin");
+            assert_eq!(allowed.map(|value| value.to_str().unwrap()), is_allowed.then_some(origin), "{path}");
+            assert!(reply.status().is_success() || !is_allowed, "{origin}: {reply:?}");
+            assert!(!reply.headers().contains_key("access-control-allow-credentials"));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn saved_views_have_distinct_names_and_a_limit() {
+    const VIEWS: &str = "/v1/saved-views?site=example.com";
+    let cluster = newsroom(1, noon()).await;
+    let save = async |name: &str, author: &str| {
+        let view = json!({ "name": name, "filters": [{ "dimension": "author", "in": [author] }] });
+        cluster.http.post(VIEWS, view.to_string()).await.1
+    };
+    let saved = save("Ann", "Ann").await;
+    assert_eq!(saved["views"][0]["filters"][0]["in"], json!(["Ann"]), "{saved}");
+    assert_eq!(save("Ann", "Ann").await, saved);
+    assert!(
+        save("ann", "Ben").await["message"].as_str().unwrap().starts_with("another saved view has the name")
+    );
+    assert_eq!(cluster.http.post(VIEWS, r#"{"name": "All", "filters": []}"#).await.1["field"], "filters");
+    for number in 1..50 {
+        assert!(save(&number.to_string(), "Ben").await["views"].is_array());
+    }
+    assert_eq!(save("One more", "Ben").await["message"], "example.com has 50 saved views: delete some");
+
+    let id = &saved["views"][0]["id"];
+    assert_eq!(delete(&cluster, "/v1/saved-views?site=other.example", id).await, json!({ "views": [] }));
+    assert_eq!(listed(&cluster, VIEWS).await["views"].as_array().unwrap().len(), 50);
+    assert_eq!(delete(&cluster, VIEWS, id).await["views"].as_array().unwrap().len(), 49);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn links_are_checked_and_bounded() {
     let cluster = newsroom(1, noon()).await;
     for (fields, field) in [
@@ -252,6 +307,11 @@ async fn links_are_checked_and_bounded() {
         (json!({ "expires": "2107-01-01" }), "expires"),
         (json!({ "author": "" }), "author"),
         (json!({ "author": "Ann", "section": "Sport" }), "section"),
+        (json!({ "author": "Ann", "filters": [{ "dimension": "author", "in": ["Ben"] }] }), "filters"),
+        (json!({ "filters": [{ "dimension": "kind", "in": ["share"] }] }), "filters"),
+        (json!({ "filters": [{ "dimension": "request", "notIn": ["error"] }] }), "filters"),
+        (json!({ "filters": [{ "dimension": "url", "rowsOf": { "query": 0 } }] }), "filters"),
+        (json!({ "filters": [{ "dimension": "more.email", "in": ["ann@example.com"] }] }), "filters"),
         (json!({ "origins": ["*"] }), "origins"),
         (json!({ "origins": ["https://*.example"] }), "origins"),
         (json!({ "origins": ["https://*.example."] }), "origins"),

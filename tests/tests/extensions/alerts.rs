@@ -339,8 +339,11 @@ async fn an_owners_monthly_mail_has_imported_days_and_names_its_corrections() {
         [own, vec![imported("01-10T12"), imported("02-20T12"), imported("02-21T12")]].concat(),
     )
     .await;
-    let mail =
-        Content::Mail(v1::Mail { interval: "monthly".to_owned(), to: vec!["ann@example.com".to_owned()] });
+    let mail = Content::Mail(v1::Mail {
+        interval: "monthly".to_owned(),
+        to: vec!["ann@example.com".to_owned()],
+        ..v1::Mail::default()
+    });
     cluster
         .set_records(SITE, vec![mail, hide(SITE, at("02-21T00")..at("02-22T00"), &[("url", "/junk")], None)])
         .await;

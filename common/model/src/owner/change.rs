@@ -1,8 +1,10 @@
 //! Changes of the settings, with their rights and limits.
 
 use super::links::INVITATION_LIFETIME;
+use super::view::saved_views;
 use super::{Content, Role, import, includes, keeps_role, only_site, people, person_id};
 use crate::data::calendar::ALL_SITES;
+use crate::data::excerpt::quoted;
 use crate::data::time::EventTime;
 use crate::query::corrections::moves_folder;
 use prost::Message as _;
@@ -66,6 +68,7 @@ fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
         }
         Some(Content::Correction(_)) => ("moved addresses", 1_000),
         Some(Content::Import(_)) => ("imports", 500),
+        Some(Content::View(_)) => ("saved views", 50),
         Some(Content::Site(_) | Content::Removal(_)) | None => ("", usize::MAX),
     }
 }
@@ -131,9 +134,11 @@ fn check_receivers(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Resu
     let Some(Content::Mail(mail)) = &added.content else { return Ok(()) };
     for record in version.records.iter().filter(|record| record.sites == added.sites) {
         if let Some(Content::Mail(other)) = &record.content
-            && other.interval == mail.interval
-            && let Some(to) =
-                mail.to.iter().find(|to| other.to.iter().any(|other| other.eq_ignore_ascii_case(to)))
+            && (&other.interval, &other.view) == (&mail.interval, &mail.view)
+            && let Some(to) = mail.to.iter().find(|to| {
+                other.to.iter().any(|other| other.eq_ignore_ascii_case(to))
+                    && author_for(other, to) == author_for(mail, to)
+            })
         {
             let (interval, site) = (&mail.interval, only_site(added));
             return Err(Refusal::Conflict(format!(
@@ -142,6 +147,59 @@ fn check_receivers(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Resu
         }
     }
     Ok(())
+}
+
+fn author_for<'a>(mail: &'a v1::Mail, address: &str) -> Option<&'a str> {
+    let author = mail.authors.iter().find(|author| author.to.eq_ignore_ascii_case(address))?;
+    Some(&author.name)
+}
+
+/// Adds a saved view, unless the site has an equal one. Its author must be an editor.
+///
+/// # Errors
+/// See [`Refusal`]. The version must then be dropped.
+pub fn save_view(version: &mut v1::OwnerSettings, record: v1::OwnerRecord) -> Result<(), Refusal> {
+    let Some(Content::View(view)) = &record.content else { unreachable!("the record has a view") };
+    let site = only_site(&record);
+    check_editor(version, &record.author, site)?;
+    let name = view.name.to_lowercase();
+    match saved_views(version, site).find(|(_, other)| other.name.to_lowercase() == name) {
+        Some((_, other)) if other == view => return Ok(()),
+        Some((_, other)) => {
+            let name = quoted(&other.name);
+            return Err(Refusal::Conflict(format!(
+                "another saved view has the name {name}: choose a different one"
+            )));
+        }
+        None => {}
+    }
+    version.records.push(record.clone());
+    check_limits(version, &record)
+}
+
+/// Deletes a saved view of a site, if it exists.
+///
+/// # Errors
+/// If the holder is not an editor of the site.
+pub fn delete_view(
+    version: &mut v1::OwnerSettings,
+    holder: &str,
+    site: &str,
+    id: &str,
+) -> Result<(), Refusal> {
+    check_editor(version, holder, site)?;
+    if saved_views(version, site).any(|(record, _)| record.id == id) {
+        version.records.retain(|record| record.id != id);
+    }
+    Ok(())
+}
+
+/// A session may be older than the version.
+fn check_editor(version: &v1::OwnerSettings, holder: &str, site: &str) -> Result<(), Refusal> {
+    if keeps_role(version, holder, Role::Editor, site) {
+        return Ok(());
+    }
+    Err(Refusal::Conflict(format!("only an editor of {site} can change its saved views: ask an owner")))
 }
 
 fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
@@ -281,6 +339,7 @@ fn end_mails(version: &mut v1::OwnerSettings, person: &v1::OwnerRecord, email: &
         let is_received = is_mail_to(record, person);
         let Some(Content::Mail(mail)) = record.content.as_mut().filter(|_| is_received) else { return true };
         mail.to.retain(|to| !to.eq_ignore_ascii_case(email));
+        mail.authors.retain(|author| !author.to.eq_ignore_ascii_case(email));
         !mail.to.is_empty()
     });
 }
@@ -374,7 +433,8 @@ pub fn suspend(version: &mut v1::OwnerSettings) {
             }
             Some(Content::Token(_) | Content::Mail(_)) => record.is_suspended = true,
             Some(Content::Removal(removal)) => (removal.erase_at_ms, removal.is_erasing) = (None, false),
-            Some(Content::Site(_) | Content::Correction(_) | Content::Import(_)) | None => {}
+            Some(Content::Site(_) | Content::Correction(_) | Content::Import(_) | Content::View(_))
+            | None => {}
         }
     }
 }

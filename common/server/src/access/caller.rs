@@ -12,7 +12,7 @@ use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical;
 use tidemark_model::owner::Role;
-use tidemark_proto::v1::Cause;
+use tidemark_proto::v1::{Cause, Filter};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -76,23 +76,14 @@ pub struct Grant {
 pub struct LinkGrant {
     /// Site in canonical form.
     pub site: String,
-    /// Condition that the coordinator adds to every query.
-    pub filter: Option<LinkFilter>,
-    /// Origins of the pages that may embed the link.
+    /// Conditions that the coordinator adds to every query.
+    pub filters: Vec<Filter>,
+    /// Origins of the pages that may embed the link, and call its routes.
     pub origins: Vec<String>,
     /// End of the link.
     pub expires: EventTime,
     /// Cancelled when the link is revoked, expires, or cannot be confirmed.
     pub ended: CancellationToken,
-}
-
-/// The author or section of a shared link.
-#[derive(Debug)]
-pub struct LinkFilter {
-    /// Name of the dimension.
-    pub dimension: String,
-    /// Value that events must have.
-    pub value: String,
 }
 
 static NO_SITES: BTreeSet<String> = BTreeSet::new();

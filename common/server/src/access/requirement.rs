@@ -29,7 +29,7 @@ impl Requirement {
     pub const QUERY: Self = Self::SomeSite(&[Scope::Query]);
     /// Reading single events of a site, which are personal data.
     pub const EVENTS: Self = Self::SomeSite(&[Scope::Events]);
-    /// Changing goals, notes and shared links.
+    /// Changing goals, notes, saved views and shared links.
     pub const EDITOR: Self = Self::Role(Role::Editor);
     /// Changing the settings.
     pub const OWNER: Self = Self::Role(Role::Owner);

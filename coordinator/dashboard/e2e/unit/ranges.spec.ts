@@ -24,6 +24,16 @@ const withoutOldHours = (name: string) => rangeOf(name, { ...todayOf(NOW), hasOl
 
 test.beforeEach(() => setSiteZone("America/New_York"));
 
+test("last week and last month are those of the site's calendar", () => {
+  expect(range("last-week")).toMatchObject({ from: at(14), to: at(21), versus: "week" });
+  // Clocks were set back on 1 November.
+  expect(range("last-month")).toMatchObject({ from: "2026-11-01T04:00:00.000Z", to: at(1), granularity: "1d" });
+  expect(neighbourOf(range("last-month"), "before", todayOf(NOW))).toBe("2026-10-01..2026-10-31");
+  expect(fixedRange("last-month", todayOf(Date.UTC(2027, 0, 1, 5) / 1_000))).toBe("2026-12-01..2026-12-31");
+  setSiteZone("America/New_York", "sunday");
+  expect(range("last-week")).toMatchObject({ from: at(13), to: at(20) });
+});
+
 test("days begin at midnight of the site", () => {
   expect(range("today")).toMatchObject({
     from: at(24),

@@ -4,8 +4,10 @@ import { expect, test } from "@playwright/test";
 import type { Answer } from "../../src/live";
 import type { Settings } from "../../src/live/settings";
 import { filtersOf } from "../../src/queries";
+import { parseAddress, toWhere } from "../../src/state/address";
 import { includesSite, knownSites } from "../../src/state/records";
 import { appliedCorrections, describeFilters, isOngoing } from "../../src/text/corrections";
+import { parseAuthors } from "../../src/text/mail-authors";
 import { readLogs, selectImport } from "../../src/views/settings/import-list";
 
 test("the menu has added and fixed sites, and no removed one", () => {
@@ -17,6 +19,21 @@ test("the menu has added and fixed sites, and no removed one", () => {
     fixed: [{ kind: "site", sites: ["fixed"] }],
   } as unknown as Settings;
   expect(knownSites(["removed", "counted", "added"], settings)).toEqual(["added", "counted", "fixed"]);
+});
+
+test("a saved view comes back as the filters that were saved", () => {
+  const where = { country: ["DE", "fr"], url: ["/A", "/a"], "tag!": ["ad"], "title*": ["storm", "coast"] };
+  expect(toWhere(filtersOf(where))).toEqual(where);
+  expect(parseAddress("?where.country=DE&where.country=de").where).toEqual({ country: ["DE"] });
+});
+
+test("authors are typed as in a mail, and none is dropped in silence", () => {
+  expect(parseAuthors('Ann Lee <ann@example.com>; "Roy, Ben"< ben@example.com >,')).toEqual([
+    { name: "Ann Lee", to: "ann@example.com" },
+    { name: "Roy, Ben", to: "ben@example.com" },
+  ]);
+  for (const text of ["", "<a@b.de>", "Ann <a@b.de>, ben@b.de", "ben@b.de, Ann <a@b.de>", "Ann <a@b.de"])
+    expect(parseAuthors(text), text).toBeUndefined();
 });
 
 test("a right for one site is no right for all", () => {

@@ -164,6 +164,27 @@ test("the focus stays in the list after Revoke, and a mail is not added twice", 
   await expect(page.getByRole("dialog").getByRole("alert")).toContainText(/^ann@example.com gets the weekly mail/);
 });
 
+test("a monthly mail names a saved view, and goes to each author", async ({ page }) => {
+  await post(page, `v1/saved-views?site=${SITE}`, {
+    name: "Sport",
+    filters: [{ dimension: "section", in: ["Sport"] }],
+  });
+  await openSettings(page, "Mails");
+  await button(page, "Add a mail").click();
+  for (const name of ["Each author gets their own", "Sport", "Monthly"]) await page.getByLabel(name).check();
+  await page.getByLabel("Authors").fill("ann@example.com");
+  await button(page, "Add mail").click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("“Authors” needs a name and an address");
+  await page.getByLabel("Authors").fill("Nobody Yet <new@example.com>");
+  await button(page, "Add mail").click();
+  await expect(page.getByTestId("doubt")).toContainText("No author of the last 30 days matches “Nobody Yet”");
+  await expectAccessible(page);
+  await button(page, "Add mail anyway").click();
+  await expect(page.getByTestId("setting").first()).toContainText(
+    /Monthly to Nobody Yet <new@example.com>.*only Sport.*each gets their own numbers/,
+  );
+});
+
 test("a receiver whom the mail server has refused is shown with its reply", async ({ page }) => {
   await post(page, "v1/settings/mails", { site: SITE, interval: "daily", to: ["ann@example.com"] });
   // A real mail would leave only at 8:00.

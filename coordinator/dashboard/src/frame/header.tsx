@@ -15,6 +15,7 @@ import { useSharedLink } from "../state/shared-link";
 import { duration } from "../text/format";
 import { pageOf } from "../text/names";
 import { Account } from "./account";
+import { FilterText } from "./filter-text";
 import { ReaderMenu } from "./readers";
 import { Share } from "./share";
 import { SHORTCUTS, VIEW_TRAITS } from "./views";
@@ -65,7 +66,9 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         </span>
         {link ? (
           <b class="site" data-testid="shared-scope">
-            {[site, ...Object.values(link.where).flat()].join(" · ")}
+            {site}
+            {Object.keys(link.where).length > 0 && " · "}
+            <FilterText where={link.where} />
           </b>
         ) : (
           <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />

@@ -1,4 +1,4 @@
-// Menu that copies the address of the view: as it is, or with fixed times. It also opens the dialog for shared links.
+// Menu that copies the address of the view: as it is, or with fixed times. It also prints, and opens the dialog for shared links.
 
 import { useState } from "preact/hooks";
 import { type Address, formatAddress, isSite } from "../state/address";
@@ -49,6 +49,9 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
             Copy link to this moment
           </button>
         )}
+        <button type="button" data-closes onClick={() => print()}>
+          Print
+        </button>
         {isEditor && isSite(address.site) && (
           <button type="button" class="menu-group" data-closes onClick={() => setSharing(true)}>
             Share with others …
@@ -68,7 +71,7 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
           {isCopied ? "Copied" : ""}
         </span>
       </Menu>
-      {isSharing && <SharingDialog site={address.site} where={address.where} onClose={() => setSharing(false)} />}
+      {isSharing && <SharingDialog address={address} onClose={() => setSharing(false)} />}
     </>
   );
 }

@@ -52,3 +52,9 @@ export function applicableFilters({ view, where }: Address): Filters {
     ? readerFilters(where)
     : onlyFilters(where, (dimension) => view !== "url" || dimension !== "url");
 }
+
+/** Returns the filters behind the numbers on the screen. Those of a page include its URL. */
+export function shownFilters(address: Address): Filters {
+  const where = applicableFilters(address);
+  return address.view === "url" && address.url !== "" ? { ...where, url: [address.url] } : where;
+}

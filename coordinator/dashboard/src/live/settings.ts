@@ -21,7 +21,13 @@ interface Contents {
     receives: number;
   };
   token: { name: string };
-  mail: { interval: string; to: string[]; failures: MailFailure[] | null };
+  mail: {
+    interval: string;
+    to: string[];
+    view: { name: string; filters: Filter[] } | null;
+    authors: MailAuthor[];
+    failures: MailFailure[] | null;
+  };
   correction: { summary: string; reason: string; hidden: (HiddenEvents & { amount: number | null }) | null };
   import: {
     eventKind: string;
@@ -37,6 +43,11 @@ export type MadeRecord = { id: string; sites: [string] } & (
   | { kind: "token"; name: string }
   | { kind: "mail"; interval: string; to: string[] }
 );
+
+export interface MailAuthor {
+  name: string;
+  to: string;
+}
 
 /** Receiver who lacks the last mail. */
 export interface MailFailure {
@@ -92,7 +103,7 @@ interface NewRecords {
   removals: { site: string; confirmation: string };
   people: { id?: string; name: string; role: Role; sites: string[]; link?: false };
   tokens: { site: string; name: string };
-  mails: { site: string; interval: string; to: string[] };
+  mails: { site: string; interval: string; view?: string } & ({ to: string[] } | { authors: MailAuthor[] });
   corrections: { site: string; reason: string } & (Selection | Move);
 }
 

@@ -1,5 +1,5 @@
-// Requests for the lists that the cluster keeps with a site: notes, goals, shared links, and the dimensions beyond the
-// schema.
+// Requests for the lists that the cluster keeps with a site: notes, goals, saved views, shared links, and the
+// dimensions beyond the schema.
 
 import { httpRefusalOf } from "./refusal";
 import { SettingsError } from "./settings";

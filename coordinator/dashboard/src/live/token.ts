@@ -1,9 +1,13 @@
 // Credentials of requests. The browser adds the cookie of the session by itself.
 
 import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
+import type { Filter } from "./request";
 
 /** True if the page was opened through a shared link. Then the address of each request has its secret. */
 export const IS_SHARED_PAGE = /\/v1\/shared\/[^/]+\/$/.test(globalThis.location?.pathname ?? "");
+
+/** Filters of that link. They are known before any view shows, and never change. */
+export const linkFilters: Filter[] = [];
 
 const UNAUTHENTICATED = "unauthenticated";
 const events = new EventTarget();

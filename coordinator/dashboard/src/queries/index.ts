@@ -2,7 +2,7 @@
 
 import type { Filter, Queries, Query } from "../live";
 import { IS_SHARED_PAGE } from "../live/token";
-import { type Address, type Filters, parseCondition } from "../state/address";
+import { type Address, type Filters, isCode, parseCondition } from "../state/address";
 import type { Range } from "../state/ranges";
 import { type Schema, hasKinds, isAdHoc, mainMeasure, measuresOf, readingMeasure } from "../state/schema";
 import { isPerCount } from "../text/measures";
@@ -47,8 +47,7 @@ export function filtersOf(where: Filters, audience: Address["audience"] = "peopl
 
 /** A screen has one row for `DE` and `de`, so its filter must select both. */
 function spellings(dimension: string, values: readonly string[]): string[] {
-  if (!/^(more\.)?(country|subdivision|currency|language)$/.test(dimension)) return [...values];
-  const codes = values.filter((value) => /^\w{2,3}(-\w{1,3})?$/.test(value));
+  const codes = values.filter((value) => isCode(dimension, value));
   return [...new Set([...values, ...codes.flatMap(inAllCases)])];
 }
 

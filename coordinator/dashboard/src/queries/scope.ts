@@ -1,12 +1,12 @@
 // Settings of a view, from the address of the page, the schema and the current day.
 
 import { useMemo } from "preact/hooks";
-import { type Address, type Filters, parseCondition } from "../state/address";
+import type { Address, Filters } from "../state/address";
 import { useNow, useToday } from "../state/hooks";
 import { rangeOf, withVersus } from "../state/ranges";
 import type { Schema } from "../state/schema";
 import { useSharedLink } from "../state/shared-link";
-import { OF_FEW_READERS, isUnderAnHour } from "./few-readers";
+import { OF_FEW_READERS, filteredDimensions, isUnderAnHour } from "./few-readers";
 import { type Scope, hasNumber, measureOf } from "./index";
 
 /** Returns the same object until a setting changes. */
@@ -18,7 +18,7 @@ export function useScope(address: Address, whole: Schema, filters: Filters = add
   const today = useToday(`${site} ${range} ${versus}`);
   const moment = { ...today, now: useNow() };
   const current = withVersus(rangeOf(range, moment), versus, moment);
-  const hasPage = Object.keys(filters).some((name) => parseCondition(name).dimension === "url");
+  const hasPage = filteredDimensions(filters).includes("url");
   const hidesFew = ofLink !== undefined && hasPage && isUnderAnHour(current, moment.now);
   const schema = useMemo(
     () => ({

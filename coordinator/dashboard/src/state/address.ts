@@ -1,6 +1,7 @@
 // State of the page, stored in its address, so that a shared link shows the same page.
 
 import { own } from "../data/own";
+import type { Filter } from "../live/request";
 import { PERIODS, isRange } from "./ranges";
 
 export const VIEWS = [
@@ -71,7 +72,7 @@ export function parseAddress(query: string): Address {
     if (name.startsWith(PANEL)) panels[name.slice(PANEL.length)] = value;
     if (!name.startsWith(WHERE)) continue;
     const field = name.slice(WHERE.length);
-    where.set(field, [...(where.get(field) ?? []), value]);
+    where.set(field, withoutSpellings(parseCondition(field).dimension, [...(where.get(field) ?? []), value]));
   }
   const range = parameters.get("range") ?? "";
   const versus = parameters.get("versus") ?? "";
@@ -138,6 +139,28 @@ export const OPERATORS = { "": "is", "!": "is not", "*": "contains" };
 export function parseCondition(condition: string) {
   const dimension = condition.replace(/[!*]$/, "");
   return { dimension, operator: condition.slice(dimension.length) as keyof typeof OPERATORS };
+}
+
+/** Returns true for a code like `DE`. A screen has one row for all its spellings. */
+export function isCode(dimension: string, value: string): boolean {
+  return /^(more\.)?(country|subdivision|currency|language)$/.test(dimension) && /^\w{2,3}(-\w{1,3})?$/.test(value);
+}
+
+function withoutSpellings(dimension: string, values: readonly string[]): string[] {
+  const isSame = (value: string, other: string) =>
+    other === value || (isCode(dimension, value) && other.toLowerCase() === value.toLowerCase());
+  return values.filter((value, at) => values.findIndex((other) => isSame(value, other)) === at);
+}
+
+/** Returns the filters of a saved view or a shared link, as an address has them. */
+export function toWhere(filters: readonly Filter[]): Filters {
+  const where = new Map<string, string[]>();
+  for (const { dimension, in: listed = [], notIn = [], containsAnyCase } of filters) {
+    const condition = dimension + (containsAnyCase ? "*" : listed.length > 0 ? "" : "!");
+    const values = containsAnyCase ? [containsAnyCase] : [...listed, ...notIn];
+    where.set(condition, withoutSpellings(dimension, [...(where.get(condition) ?? []), ...values]));
+  }
+  return Object.fromEntries(where);
 }
 
 /** Returns the change of an address that chooses the content of a card, or with an empty value its default. */

@@ -91,8 +91,10 @@ export const RANGE_NAMES = [
   "today",
   "yesterday",
   "week",
+  "last-week",
   "7d",
   "month",
+  "last-month",
   "30d",
   "1y",
   "2y",
@@ -162,9 +164,17 @@ export function rangeOf(name: string, today: Today): Range {
     return between({ name, label: "This week", words: "this week" }, startOfDay(weekOf(date)), undefined, today);
   if (name === "month")
     return between({ name, label: "This month", words: "this month" }, startOfDay(monthOf(date)), undefined, today);
+  if (name === "last-week") return before({ name, label: "Last week", words: "last week" }, weekOf, today);
+  if (name === "last-month") return before({ name, label: "Last month", words: "last month" }, monthOf, today);
   const [, first, from, last, to] = CHOSEN.exec(name) ?? [];
   if (first !== undefined && last !== undefined) return chosen(name, [first, from], [last, to], today);
   return between({ name: "today", label: "Today", words: "today" }, start, undefined, today);
+}
+
+/** Returns the week or month before the current one. `firstDay` returns the start of the one that has a date. */
+function before(named: Named, firstDay: (date: string) => string, today: Today): Range {
+  const end = firstDay(today.date);
+  return between(named, startOfDay(firstDay(dateAfter(end, -1))), startOfDay(end), today);
 }
 
 /** Date, and an optional time like `T18:00`. */

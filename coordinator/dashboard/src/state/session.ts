@@ -4,8 +4,8 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { DONE, type Stop, poll } from "../live/poll";
-import { IS_SHARED_PAGE, authorization, onUnauthenticated } from "../live/token";
-import type { Filters } from "./address";
+import type { Filter } from "../live/request";
+import { IS_SHARED_PAGE, authorization, linkFilters, onUnauthenticated } from "../live/token";
 
 export interface SignedIn {
   state: "signed_in";
@@ -29,7 +29,7 @@ interface Shared {
   state: "shared";
   allSites: false;
   site: string;
-  where: Filters;
+  filters: Filter[];
 }
 
 /** A coordinator without tokens is open to everyone. */
@@ -137,6 +137,7 @@ function reloadSoon(minAgeMs = RELOAD_MS): void {
 
 function publish(session: Session): void {
   current = session;
+  if (session.state === "shared") linkFilters.push(...session.filters);
   for (const listener of listeners) listener(session);
 }
 

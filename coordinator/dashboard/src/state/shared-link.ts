@@ -1,10 +1,14 @@
 // The shared link through which the page was opened, if any.
 
-import type { Filters } from "./address";
+import { useMemo } from "preact/hooks";
+import { type Filters, toWhere } from "./address";
 import { useSession } from "./session";
 
-/** Returns the site and the filter of the link. The server adds the filter to every query. */
+/** Returns the site and the filters of the link. The server adds the filters to every query. */
 export function useSharedLink(): { site: string; where: Filters } | undefined {
   const session = useSession();
-  return session?.state === "shared" ? session : undefined;
+  return useMemo(
+    () => (session?.state === "shared" ? { site: session.site, where: toWhere(session.filters) } : undefined),
+    [session],
+  );
 }

@@ -1,7 +1,7 @@
 // Names of dimensions and their values.
 
 import { own } from "../data/own";
-import { OPERATORS, parseCondition } from "../state/address";
+import { type Filters, OPERATORS, parseCondition } from "../state/address";
 import { momentOf, siteFormat } from "../state/zone";
 import { dateAndTime } from "./format";
 import { inWords } from "./measures";
@@ -99,6 +99,16 @@ export function filterWords(condition: string, value: string) {
   const { dimension, operator } = parseCondition(condition);
   const name = operator === "*" ? value : valueName(dimension, value);
   return { title: dimensionTitle(dimension), verb: operator && OPERATORS[operator], name };
+}
+
+/** Returns filters as the end of a sentence: "Tag is acme, and Country is not Germany or France". */
+export function filtersInWords(where: Filters): string {
+  const conditions = Object.entries(where).map(([condition, values]) => {
+    const { dimension, operator } = parseCondition(condition);
+    const names = values.map((value) => filterWords(condition, value).name);
+    return `${dimensionTitle(dimension)} ${OPERATORS[operator]} ${names.join(operator === "*" ? " and " : " or ")}`;
+  });
+  return conditions.join(", and ");
 }
 
 /** Returns the readable form of a value. */

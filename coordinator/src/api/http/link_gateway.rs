@@ -1,7 +1,7 @@
 //! `/v1/shared/<secret>/...`: the dashboard and its few routes, for people with a shared link.
 //!
 //! The dashboard calls relative addresses, so each request has the secret without a cookie. Handlers get the path without the secret, and
-//! metrics and traces name only the pattern.
+//! metrics and traces name only the pattern. Pages of the origins that a link names may call its routes, too.
 
 use super::app_state::AppState;
 use super::pages;
@@ -9,7 +9,8 @@ use crate::admission::Reader;
 use crate::cluster::shared_links::LinkRejection;
 use axum::extract::{Request, State};
 use axum::http::header::{
-    AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, REFERRER_POLICY, REFRESH, RETRY_AFTER,
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_MAX_AGE, AUTHORIZATION,
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, COOKIE, ORIGIN, REFERRER_POLICY, REFRESH, RETRY_AFTER,
 };
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{Html, IntoResponse as _, Response};
@@ -82,6 +83,18 @@ fn split_secret(uri: &Uri) -> Option<(String, Uri)> {
 impl Gateway {
     async fn respond(self, secret: &str, request: Request) -> Response {
         let link = self.app.shared_links.find(secret).await;
+        let origin = request.headers().get(ORIGIN).filter(|origin| {
+            link.as_ref().is_ok_and(|link| link.origins.iter().any(|named| is_origin(named, origin)))
+        });
+        let Some(origin) = origin.cloned() else { return self.route(link, request).await };
+        let mut response =
+            if request.method() == Method::OPTIONS { preflight() } else { self.route(link, request).await };
+        // Without a header for credentials, browsers show the reply only to requests that had no session.
+        response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        response
+    }
+
+    async fn route(self, link: Result<Arc<LinkGrant>, LinkRejection>, request: Request) -> Response {
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         match (request.uri().path(), link) {
             ("/", link) if is_read => page(link),
@@ -115,6 +128,19 @@ impl Gateway {
     }
 }
 
+/// Returns true if a link names this origin. `https://*.example.com` stands for all subdomains.
+fn is_origin(named: &str, origin: &HeaderValue) -> bool {
+    let Some((scheme, domain)) = named.split_once('*') else { return origin == named };
+    origin.as_bytes().strip_prefix(scheme.as_bytes()).is_some_and(|host| host.ends_with(domain.as_bytes()))
+}
+
+/// Answers the request that a browser sends before it posts JSON, or resumes an `EventSource`.
+fn preflight() -> Response {
+    let headers =
+        [(ACCESS_CONTROL_ALLOW_HEADERS, "content-type, last-event-id"), (ACCESS_CONTROL_MAX_AGE, "600")];
+    (StatusCode::NO_CONTENT, headers).into_response()
+}
+
 fn refuse(request: &Request, code: Code, message: &str) -> Response {
     let retry_after = matches!(code, Code::Unavailable | Code::ResourceExhausted).then_some(RETRY);
     grpc_refusal(request.headers(), Status::new(code, message))
@@ -122,9 +148,8 @@ fn refuse(request: &Request, code: Code, message: &str) -> Response {
 }
 
 fn session(link: &LinkGrant) -> Response {
-    let filter =
-        link.filter.as_ref().map_or(json!({}), |filter| json!({ &filter.dimension: [filter.value] }));
-    Json(json!({ "state": "shared", "allSites": false, "site": link.site, "where": filter })).into_response()
+    let session = json!({ "state": "shared", "allSites": false, "site": link.site, "filters": link.filters });
+    Json(session).into_response()
 }
 
 fn page(link: Result<Arc<LinkGrant>, LinkRejection>) -> Response {

@@ -4,6 +4,7 @@
 
 mod corrections;
 mod imported_dates;
+mod mails;
 mod records;
 mod sign_in;
 
@@ -120,7 +121,7 @@ pub(super) fn routes() -> Routes<Arc<AppState>> {
         .merge(declare::<records::NewRemoval>("/v1/settings/removals", "Remove a site"))
         .merge(declare::<records::NewPerson>("/v1/settings/people", "Invite a person"))
         .merge(declare::<records::NewToken>("/v1/settings/tokens", "Make a token that sends events"))
-        .merge(declare::<records::NewMail>("/v1/settings/mails", "Add a summary by e-mail"))
+        .merge(declare::<mails::NewMail>("/v1/settings/mails", "Add a summary by e-mail"))
         .merge(declare::<corrections::NewCorrection>(
             "/v1/settings/corrections",
             "Hide events, or move an address",

@@ -1,9 +1,10 @@
-//! `GET`, `POST` and `DELETE` for the notes, goals and shared links of a site.
+//! `GET`, `POST` and `DELETE` for the notes, goals, saved views and shared links of a site.
 //!
 //! Each reply has all records of its kind and site.
 
 mod goals;
 mod notes;
+mod saved_views;
 mod shared_links;
 
 pub(super) use shared_links::random_bytes;
@@ -13,6 +14,7 @@ use super::body::read_body_within;
 use super::params::{Pairs, set_once};
 use crate::api::extension::FixedKind;
 use crate::cluster::fanout::Deadline;
+use crate::query::AnswerError;
 use crate::query::sites::list_sites;
 use axum::extract::State;
 use axum::http::Uri;
@@ -21,8 +23,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::excerpt::quoted;
+use tidemark_model::data::schema::MORE_PREFIX;
 use tidemark_model::data::web::canonical;
-use tidemark_model::owner::Role;
+use tidemark_model::owner::{Role, view};
+use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
 use tidemark_server::http_error::ApiError;
@@ -30,9 +35,12 @@ use tidemark_server::request_body::RequestBody;
 use tidemark_server::routes::{Content, Field, Route, Routes, Shape};
 
 const MAX_CHARACTERS: usize = 120;
-const MAX_BODY_BYTES: usize = 4 << 10;
+const MAX_BODY_BYTES: usize = 16 << 10;
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const SITES_TIMEOUT: Duration = Duration::from_secs(2);
+
+const FILTERS: Field = Field::optional("filters", Shape::List(&Shape::ANY_OBJECT))
+    .about("Filters of a query, each with `in`, `notIn` or `containsAnyCase`.");
 
 /// Body of a `POST`, with the rules of its kind of records.
 trait NewRecord: DeserializeOwned + Send + 'static {
@@ -58,9 +66,11 @@ trait NewRecord: DeserializeOwned + Send + 'static {
 pub(super) fn routes() -> Routes<Arc<AppState>> {
     let notes = ["List the notes of a site", "Add a note", "Delete a note"];
     let goals = ["List the goals of a site", "Add a goal, or change it", "Delete a goal"];
+    let views = ["List the saved views of a site", "Save a view", "Delete a saved view"];
     let links = ["List the shared links of a site", "Make a shared link", "Revoke a shared link"];
     declare::<notes::NewNote>("/v1/notes", "dashboard.md#notes", notes)
         .merge(declare::<goals::NewGoal>("/v1/goals", "goals.md#over-http", goals))
+        .merge(declare::<saved_views::NewView>("/v1/saved-views", "sharing.md#over-http", views))
         .merge(declare::<shared_links::NewLink>("/v1/shared-links", "sharing.md#over-http", links))
 }
 
@@ -145,6 +155,21 @@ pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> R
     let site = canonical::site(&site).map_err(invalid)?.into_owned();
     caller.may(Scope::Query, &site)?;
     Ok(site)
+}
+
+/// Checks the filters of a saved view or a link. People who may not see single events will read them, and query with them.
+fn check_filters(app: &AppState, filters: &[v1::Filter]) -> Result<(), ApiError> {
+    view::check_filters(filters, &app.schema, app.queries.now()).map_err(AnswerError::from)?;
+    for filter in filters {
+        if let Some(name) = filter.dimension.strip_prefix(MORE_PREFIX)
+            && app.schema.dimension_index(name).is_none()
+            && app.queries.field_access().check_name(name).is_err()
+        {
+            let message = format!("have {}, which only owners may see: remove that filter", quoted(name));
+            return Err(ApiError::invalid_field("filters", message));
+        }
+    }
+    Ok(())
 }
 
 /// Returns a short text without the spaces around it.

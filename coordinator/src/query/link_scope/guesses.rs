@@ -33,7 +33,9 @@ where
     ) -> Result<Vec<v1::Filter>, AnswerError> {
         let mut filters = Vec::new();
         for filter in &self.wire.filters {
-            if self.can_confirm(filter, answer)
+            // The link's own filters are no guesses, and the answer must never lack one.
+            if !self.scope.contains(filter)
+                && self.can_confirm(filter, answer)
                 && let Some(names) = self.find_viewed(filter, gaps).await?
             {
                 filters.extend(with_names(filter, names));

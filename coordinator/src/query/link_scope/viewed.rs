@@ -66,6 +66,8 @@ fn needed_kinds<'a>(query: &v1::Query, schema: &'a Schema) -> BTreeSet<&'a str> 
 pub(crate) struct LinkQuery<'a, A> {
     pub(crate) wire: &'a v1::Query,
     pub(crate) parsed: &'a Query,
+    /// Filters of the link itself.
+    pub(crate) scope: &'a [v1::Filter],
     pub(crate) schema: &'a Schema,
     /// Answers a further query without restrictions, at the link's expense.
     pub(crate) ask: A,
@@ -84,7 +86,7 @@ where
         if wire.filters != self.wire.filters {
             answer = (self.ask)(wire.clone()).await?;
         }
-        let narrowed = LinkQuery { wire: &wire, parsed: self.parsed, schema: self.schema, ask: self.ask };
+        let narrowed = LinkQuery { wire: &wire, ..self };
         let mut answer = narrowed.keep_viewed_rows(answer).await?;
         add_gaps(&mut answer, gaps);
         Ok(answer)
@@ -181,7 +183,8 @@ where
         let views = self.views_measure();
         let adds_views = !query.measures.iter().any(|name| name == views);
         query.measures.extend(adds_views.then(|| views.to_owned()));
-        if query.filters.iter().any(is_search) || query.measures.len() > MAX_PARTS {
+        let is_guess = |filter: &v1::Filter| is_search(filter) && !self.scope.contains(filter);
+        if query.filters.iter().any(is_guess) || query.measures.len() > MAX_PARTS {
             return Ok(None);
         }
         let mut answer = (self.ask)(query).await?;

@@ -88,7 +88,7 @@ async fn is_without_events(
     question: Question,
 ) -> Result<bool, AnswerError> {
     // The total of a shared link may need all events.
-    if !asker.is_live() || question.counts_readers() || asker.scope().is_some() {
+    if !asker.is_live() || question.counts_readers() || !asker.scope().is_empty() {
         return Ok(false);
     }
     let range = question.range();

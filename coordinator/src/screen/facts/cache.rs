@@ -2,9 +2,9 @@
 //!
 //! A page has an entry for each scope and each set of facts that were looked up. An entry also serves those who need a part of its facts.
 
+use crate::query::link_scope;
 use crate::screen::asker::{cache_owner, reuse_time};
 use parking_lot::Mutex;
-use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -32,10 +32,10 @@ pub(super) struct SiteKey {
 }
 
 impl SiteKey {
-    pub(super) fn new(site: &str, scope: Option<&v1::Filter>, settings: u64, facts: &[Fact]) -> Self {
+    pub(super) fn new(site: &str, scope: &[v1::Filter], settings: u64, facts: &[Fact]) -> Self {
         Self {
             site: site.to_owned(),
-            scope: scope.map(v1::Filter::encode_to_vec).unwrap_or_default(),
+            scope: link_scope::to_key(scope),
             settings,
             facts: facts.iter().copied().collect(),
         }
@@ -177,7 +177,7 @@ mod tests {
 
     fn entry(stamps: Stamps) -> Entry {
         Entry {
-            key: SiteKey::new("a.example", None, 0, &Fact::ALL).into(),
+            key: SiteKey::new("a.example", &[], 0, &Fact::ALL).into(),
             finding: Finding::default(),
             views: PageViews::default(),
             stamps,
@@ -198,7 +198,7 @@ mod tests {
     fn one_page_too_many_evicts_the_least_used_page_of_the_largest_site() {
         let cache = FactsCache::new(3 * (PAGE_BYTES + "/a".len() + entry(Stamps::default()).bytes()) as u64);
         let [small, large] =
-            ["small.example", "large.example"].map(|site| SiteKey::new(site, None, 0, &Fact::ALL));
+            ["small.example", "large.example"].map(|site| SiteKey::new(site, &[], 0, &Fact::ALL));
         for (site, url) in [(&small, "/a"), (&large, "/a"), (&large, "/b"), (&large, "/b")] {
             insert(&cache, site, url);
         }
@@ -236,7 +236,7 @@ mod tests {
         let cache = FactsCache::new(u64::MAX);
         let start = Instant::now();
         for (site, second) in [("a.example", 3), ("a.example", 3), ("b.example", 8), ("a.example", 9)] {
-            let check = cache.next_check(&SiteKey::new(site, None, 0, &Fact::ALL), Duration::from_millis(60));
+            let check = cache.next_check(&SiteKey::new(site, &[], 0, &Fact::ALL), Duration::from_millis(60));
             assert_eq!((check - start).as_secs(), second);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
@@ -246,7 +246,7 @@ mod tests {
     async fn sites_that_open_at_once_have_their_checks_one_after_another() {
         let cache = FactsCache::new(u64::MAX);
         let checks = ["a", "b", "c"]
-            .map(|site| cache.next_check(&SiteKey::new(site, None, 0, &Fact::ALL), Duration::from_secs(1)));
+            .map(|site| cache.next_check(&SiteKey::new(site, &[], 0, &Fact::ALL), Duration::from_secs(1)));
         assert_eq!(checks.map(|at| (at - Instant::now()).as_millis()), [30_000, 29_500, 29_000]);
     }
 
@@ -254,14 +254,14 @@ mod tests {
     fn further_facts_serve_only_lookups_in_the_same_views() {
         let cache = FactsCache::new(u64::MAX);
         let [scope, other] = ["author", "section"]
-            .map(|name| v1::Filter { dimension: name.to_owned(), ..v1::Filter::default() });
-        insert(&cache, &SiteKey::new("a.example", Some(&scope), 0, &[Fact::Author, Fact::Tag]), "/a");
+            .map(|name| [v1::Filter { dimension: name.to_owned(), ..v1::Filter::default() }]);
+        insert(&cache, &SiteKey::new("a.example", &scope[..], 0, &[Fact::Author, Fact::Tag]), "/a");
         for (site, scope, fact, is_served) in [
-            ("a.example", Some(&scope), Fact::Tag, true),
-            ("a.example", Some(&scope), Fact::Title, false),
-            ("a.example", Some(&other), Fact::Tag, false),
-            ("a.example", None, Fact::Tag, false),
-            ("b.example", Some(&scope), Fact::Tag, false),
+            ("a.example", &scope[..], Fact::Tag, true),
+            ("a.example", &scope[..], Fact::Title, false),
+            ("a.example", &other, Fact::Tag, false),
+            ("a.example", &[], Fact::Tag, false),
+            ("b.example", &scope[..], Fact::Tag, false),
         ] {
             assert_eq!(has(&cache, &SiteKey::new(site, scope, 0, &[fact]), "/a"), is_served);
         }
@@ -270,11 +270,11 @@ mod tests {
     #[test]
     fn a_lookup_waits_only_for_those_of_its_site_and_size() {
         let cache = FactsCache::new(u64::MAX);
-        let site = SiteKey::new("a.example", None, 0, &Fact::ALL);
+        let site = SiteKey::new("a.example", &[], 0, &Fact::ALL);
         let queue = cache.queue(&site, 1);
         let _turn = queue.try_lock().unwrap();
         assert!(cache.queue(&site, FEW_PAGES).try_lock().is_err());
         assert!(cache.queue(&site, FEW_PAGES + 1).try_lock().is_ok());
-        assert!(cache.queue(&SiteKey::new("b.example", None, 0, &Fact::ALL), 1).try_lock().is_ok());
+        assert!(cache.queue(&SiteKey::new("b.example", &[], 0, &Fact::ALL), 1).try_lock().is_ok());
     }
 }

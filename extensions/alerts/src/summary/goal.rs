@@ -52,9 +52,9 @@ pub(super) struct WinningPage {
 }
 
 impl GoalSummary {
-    /// Reads the goal for the site and range of `period`; `None` if the site has no goal.
+    /// Reads the goal for the site and range of `period`; `None` if the site has no goal, or `period` has filters.
     pub(super) async fn read(api: &CoordinatorApi, period: &v1::Query) -> Result<Option<Self>, ReadError> {
-        if period.site == ALL_SITES {
+        if period.site == ALL_SITES || !period.filters.is_empty() {
             return Ok(None);
         }
         let goals = api.goals(&period.site).await.map_err(|_| ReadError::Incomplete)?;

@@ -50,7 +50,8 @@ impl ImportedDays {
         interval: SummaryInterval,
         period: SummaryPeriod,
     ) -> Result<Option<Self>, ReadError> {
-        if api.schema().measure(IMPORTED_VIEWS).is_none() {
+        // Imported days have no dimensions that a filter could select.
+        if api.schema().measure(IMPORTED_VIEWS).is_none() || !totals.filters.is_empty() {
             return Ok(None);
         }
         let query =

@@ -25,6 +25,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::view::condition;
 use tidemark_model::usual::Verdict;
 use tidemark_proto::v1;
 use wording::Wording;
@@ -32,6 +33,8 @@ use wording::Wording;
 #[derive(Clone, Debug)]
 pub(crate) struct Summary {
     site: String,
+    /// Empty for a whole site.
+    view: v1::SavedView,
     calendar: Calendar,
     interval: SummaryInterval,
     period: SummaryPeriod,
@@ -183,6 +186,15 @@ impl Summary {
         let range = format!("{}..{}", self.date(self.period.from), self.date(self.last_day()));
         let mut link = dashboard.clone();
         link.query_pairs_mut().clear().append_pair(name, value).append_pair("range", &range);
+        let conditions = Vec::from_iter(self.view.filters.iter().map(condition));
+        for (at, (condition, values)) in conditions.iter().enumerate() {
+            // The dashboard would join two lists with "or". Only the list of one author can follow another one.
+            if condition == "author" && conditions[at + 1..].iter().any(|(later, _)| later == condition) {
+                continue;
+            }
+            let name = format!("where.{condition}");
+            link.query_pairs_mut().extend_pairs(values.iter().map(|value| (&name, value)));
+        }
         link
     }
 

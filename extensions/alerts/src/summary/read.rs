@@ -32,9 +32,12 @@ const MIN_SHARE_OF_SITE: f64 = 0.02;
 
 impl Summary {
     /// Reads the numbers of a period, and compares them with earlier weeks as far as possible.
+    ///
+    /// The summary of a part may go to an outsider. So it has no goal, no revenue, and no corrections, which name other pages and orders.
     pub(crate) async fn read(
         api: &CoordinatorApi,
         site: &str,
+        view: &v1::SavedView,
         interval: SummaryInterval,
         period: SummaryPeriod,
     ) -> Result<Self, AnswerError> {
@@ -44,6 +47,7 @@ impl Summary {
             from: period.from.to_string(),
             to: period.to.to_string(),
             measures: measures.map(str::to_owned).collect(),
+            filters: view.filters.clone(),
             ..v1::Query::default()
         };
         let mut list = views_by(&query, group(site), TOP);
@@ -62,8 +66,9 @@ impl Summary {
             headline: pages::headline(row.text(HEADLINE)),
             median: None,
         });
-        let summary = Self {
+        let mut summary = Self {
             site: site.to_owned(),
+            view: view.clone(),
             calendar: api.calendar(site),
             interval,
             period,
@@ -78,16 +83,16 @@ impl Summary {
             imported: imported.unwrap_or_default(),
             corrections: corrections(&top.0).collect(),
         };
-        if !summary.is_complete {
-            return Ok(summary);
-        }
-        match summary.clone().compare(api, &query).await {
-            Ok(compared) => Ok(compared),
-            Err(error) => {
-                tracing::warn!(site, %error, "cannot read earlier weeks for a summary");
-                Ok(summary)
+        if summary.is_complete {
+            match summary.clone().compare(api, &query).await {
+                Ok(compared) => summary = compared,
+                Err(error) => tracing::warn!(site, %error, "cannot read earlier weeks for a summary"),
             }
         }
+        if !view.filters.is_empty() {
+            summary.corrections.clear();
+        }
+        Ok(summary)
     }
 
     async fn compare(mut self, api: &CoordinatorApi, totals: &v1::Query) -> Result<Self, ReadError> {
@@ -166,6 +171,8 @@ impl Summary {
             *median = weeks.find(field, &views.name).and_then(|row| row.number(&Part::Usual.column(VIEWS)));
             views.earlier = last_week.find(field, &views.name).map(|row| row.count("versus.views"));
             views.usual = usual.find(field, &views.name).and_then(|row| Usual::read(row, VIEWS));
+            // A verdict by age comes from all stories of the site, also from those outside of the filters.
+            views.usual.take_if(|usual| usual.story_views.is_some() && !totals.filters.is_empty());
         }
         Ok(())
     }

@@ -30,21 +30,39 @@ pub(crate) struct SummarySchedule {
     done_until: Option<EventTime>,
     attempts: u32,
     next_attempt: EventTime,
+    /// Summaries that wait for those of other audiences.
+    finished: Vec<Summary>,
     /// Ends the attempts for the last summary, when the next one replaces it or the alert is gone.
     sending: Option<DropGuard>,
+}
+
+/// Receivers who get the same numbers.
+pub(crate) struct Audience {
+    /// Empty for a whole site.
+    pub(crate) view: v1::SavedView,
+    pub(crate) deliveries: Vec<Delivery>,
 }
 
 /// Summary that some receivers lack.
 struct DueSummary {
     api: CoordinatorApi,
     alert: String,
-    message: AlertMessage,
+    /// By audience.
+    messages: Vec<AlertMessage>,
+    at: EventTime,
     stored: Mutex<v1::Deliveries>,
 }
 
 impl SummarySchedule {
     pub(crate) const fn new(since: EventTime) -> Self {
-        Self { since, done_until: None, attempts: 0, next_attempt: EventTime::EPOCH, sending: None }
+        Self {
+            since,
+            done_until: None,
+            attempts: 0,
+            next_attempt: EventTime::EPOCH,
+            finished: Vec::new(),
+            sending: None,
+        }
     }
 
     /// Returns true if it is time to call [`send`](Self::send), which only the member on duty may do.
@@ -59,17 +77,12 @@ impl SummarySchedule {
     }
 
     /// Begins to send the summary that is due, unless the store says that it was sent.
-    pub(crate) async fn send(
-        &mut self,
-        api: &CoordinatorApi,
-        alert: &AlertConfig,
-        deliveries: Vec<Delivery>,
-    ) {
-        match self.read(api, alert).await {
+    pub(crate) async fn send(&mut self, api: &CoordinatorApi, alert: &AlertConfig, audiences: Vec<Audience>) {
+        match self.read(api, alert, &audiences).await {
             Ok(None) => {}
             Ok(Some(summary)) => {
                 let stop = CancellationToken::new();
-                tokio::spawn(stop.clone().run_until_cancelled_owned(summary.send(deliveries)));
+                tokio::spawn(stop.clone().run_until_cancelled_owned(summary.send(audiences)));
                 self.sending = Some(stop.drop_guard());
             }
             Err(error) => tracing::warn!(alert = alert.name, %error, "cannot read a summary; retrying later"),
@@ -80,6 +93,7 @@ impl SummarySchedule {
         &mut self,
         api: &CoordinatorApi,
         alert: &AlertConfig,
+        audiences: &[Audience],
     ) -> Result<Option<DueSummary>, ApiError> {
         let mut stored = api.deliveries(&alert.name, None).await?;
         if stored.done_until_ms == 0 {
@@ -94,19 +108,35 @@ impl SummarySchedule {
         let now = api.now();
         self.attempts += 1;
         let period = interval.last_due(now, &api.calendar(&alert.site));
-        let numbers = Summary::read(api, &alert.site, interval, period).await?;
-        if !numbers.is_final() && self.attempts < MAX_ATTEMPTS {
-            return Ok(None);
+        let mut messages = Vec::new();
+        for Audience { view, .. } in audiences {
+            let known =
+                self.finished.iter().find(|summary| (summary.period.to, &summary.view) == (period.to, view));
+            let numbers = match known {
+                Some(summary) => summary.clone(),
+                None => {
+                    let summary = Summary::read(api, &alert.site, view, interval, period).await?;
+                    if !summary.is_final() && self.attempts < MAX_ATTEMPTS {
+                        return Ok(None);
+                    }
+                    self.finished.retain(|earlier| earlier.period.to == period.to);
+                    self.finished.push(summary.clone());
+                    summary
+                }
+            };
+            messages.push(numbers.message(alert, alert.dashboard_url(api).as_ref(), Occasion::Due, now));
         }
+        self.finished = Vec::new();
         (self.done_until, self.attempts) = (Some(now), 0);
-        let message = numbers.message(alert, alert.dashboard_url(api).as_ref(), Occasion::Due, now);
-        if stored.message != message.id {
+        // The id names the alert and the period, so all messages have the same one.
+        if let Some(message) = messages.first().filter(|message| message.id != stored.message) {
             (stored.message, stored.deliveries) = (message.id.clone(), Vec::new());
         }
         Ok(Some(DueSummary {
             api: api.clone(),
             alert: alert.name.clone(),
-            message,
+            messages,
+            at: now,
             stored: Mutex::new(stored),
         }))
     }
@@ -121,19 +151,25 @@ fn is_due(api: &CoordinatorApi, alert: &AlertConfig, done_until: EventTime) -> b
 
 impl DueSummary {
     /// Gives the summary to each receiver that lacks it, and stores each outcome. That can take a day.
-    async fn send(self, mut deliveries: Vec<Delivery>) {
+    async fn send(self, mut audiences: Vec<Audience>) {
         for settled in self.stored.lock().await.deliveries.iter().filter(|delivery| !delivery.is_pending) {
-            deliveries.retain(|delivery| delivery.receiver != settled.receiver);
+            for audience in &mut audiences {
+                audience.deliveries.retain(|delivery| delivery.receiver != settled.receiver);
+            }
         }
-        join_all(deliveries.iter().map(|delivery| self.send_to(delivery))).await;
+        let mut sending = Vec::new();
+        for (audience, message) in audiences.iter().zip(&self.messages) {
+            sending.extend(audience.deliveries.iter().map(|delivery| self.send_to(delivery, message)));
+        }
+        join_all(sending).await;
         let mut stored = self.stored.lock().await;
-        stored.done_until_ms = self.message.at.as_unix_ms();
+        stored.done_until_ms = self.at.as_unix_ms();
         self.store(&stored).await;
     }
 
-    async fn send_to(&self, delivery: &Delivery) {
+    async fn send_to(&self, delivery: &Delivery, message: &AlertMessage) {
         let receiver = &delivery.receiver;
-        let outcome = delivery.deliver(&self.message, |error| self.note(receiver, error, true)).await;
+        let outcome = delivery.deliver(message, |error| self.note(receiver, error, true)).await;
         self.note(receiver, outcome.err().unwrap_or_default(), false).await;
     }
 

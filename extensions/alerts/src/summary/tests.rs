@@ -25,6 +25,7 @@ fn monday(usual: Option<Usual>) -> Summary {
     };
     Summary {
         site: "example.com".to_owned(),
+        view: v1::SavedView::default(),
         calendar: Calendar::default(),
         interval: SummaryInterval::Daily,
         period: SummaryPeriod { from: at("2026-12-21T00:00:00Z"), to: at("2026-12-22T00:00:00Z") },

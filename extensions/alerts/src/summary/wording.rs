@@ -62,7 +62,10 @@ impl Line {
 
 impl Wording {
     pub(super) fn of(summary: &Summary, dashboard: Option<&Url>) -> Self {
-        let site = site_name(&summary.site);
+        let mut site = site_name(&summary.site);
+        if !summary.view.name.is_empty() {
+            site = format!("{site} · {}", printable("view", &summary.view.name));
+        }
         let from = summary.period.from;
         let (period, dashboard_label) = match summary.interval {
             SummaryInterval::Daily => (day(summary, from, "%A, %-d %B"), "Open this day in the dashboard"),

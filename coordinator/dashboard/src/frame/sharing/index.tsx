@@ -3,16 +3,19 @@
 import { useEffect, useState } from "preact/hooks";
 import { useFocusFallback } from "../../parts/changes/focus";
 import { Dialog } from "../../parts/dialog";
-import type { Filters } from "../../state/address";
+import { type Address, toWhere } from "../../state/address";
 import { useSession } from "../../state/session";
 import { siteFormat } from "../../state/zone";
 import { sentence } from "../../text/format";
+import { FilterText } from "../filter-text";
+import { shownFilters } from "../views";
 import { LinkForm } from "./form";
 import { MadeLink } from "./made";
 import { type NewLink, type Reply, type SharedLink, exchangeLinks } from "./requests";
 import "./sharing.css";
 
-export function SharingDialog({ site, where, onClose }: { site: string; where: Filters; onClose: () => void }) {
+export function SharingDialog({ address, onClose }: { address: Address; onClose: () => void }) {
+  const { site } = address;
   const isOpenToAll = useSession()?.state === "open";
   const [links, setLinks] = useState<SharedLink[]>();
   const [made, setMade] = useState<Reply>();
@@ -37,7 +40,8 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
   return (
     <Dialog id="sharing" title={`Share ${site} with others`} onClose={onClose}>
       <p class="muted">
-        Anyone with the link sees live traffic without signing in. It shows no goals, revenue, notes or single events.
+        Anyone with the link sees live traffic without signing in. It shows no goals, revenue, bots, notes or single
+        events.
       </p>
       {isOpenToAll && (
         <p class="band" data-kind="partial">
@@ -45,9 +49,9 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
         </p>
       )}
       {madeLink && made?.path ? (
-        <MadeLink site={site} link={madeLink} path={made.path} onDone={() => setMade(undefined)} />
+        <MadeLink address={address} link={madeLink} path={made.path} onDone={() => setMade(undefined)} />
       ) : (
-        <LinkForm key={site} site={site} where={where} onSubmit={make} />
+        <LinkForm key={site} site={site} shown={shownFilters(address)} onSubmit={make} />
       )}
       <p class="form-error" role="alert">
         {problem}
@@ -74,7 +78,6 @@ export function SharingDialog({ site, where, onClose }: { site: string; where: F
 function LinkRow({ link, onRevoke }: { link: SharedLink; onRevoke: () => void }) {
   const [isAsking, setAsking] = useState(false);
   const button = useFocusFallback();
-  const scope = link.author ? `Author ${link.author}` : link.section ? `Section ${link.section}` : "Whole site";
   const lastDay = siteFormat({ day: "numeric", month: "short", year: "numeric" }).format(Date.parse(link.expires) - 1);
   const hosts = link.origins.map((origin) => origin.replace(/^https?:\/\//, "")).join(", ");
   const action = isAsking ? "Yes, revoke" : "Revoke";
@@ -83,8 +86,8 @@ function LinkRow({ link, onRevoke }: { link: SharedLink; onRevoke: () => void })
       <div>
         <bdi class="sharing-name">{link.name}</bdi>
         <div class="muted">
-          <bdi>{scope}</bdi> · until {lastDay}
-          {hosts && ` · embeds on ${hosts}`}
+          {link.filters.length > 0 ? <FilterText where={toWhere(link.filters)} /> : "Whole site"} · until {lastDay}
+          {hosts && ` · shows on ${hosts}`}
           {link.maker && (
             <>
               {" "}

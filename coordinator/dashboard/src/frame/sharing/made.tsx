@@ -2,26 +2,30 @@
 
 import { useEffect, useRef } from "preact/hooks";
 import { SERVER } from "../../live";
+import { hasFewReaders, hasMinutes } from "../../queries/few-readers";
+import { type Address, type Filters, formatAddress, parseAddress, toWhere } from "../../state/address";
+import { rangeOf, todayOf } from "../../state/ranges";
+import { VIEW_TRAITS } from "../views";
 import type { SharedLink } from "./requests";
 import { CopyField } from "../../parts/copy-field";
 
 export function MadeLink({
-  site,
+  address,
   link,
   path,
   onDone,
 }: {
-  site: string;
+  address: Address;
   link: SharedLink;
   path: string;
   onDone: () => void;
 }) {
   const box = useRef<HTMLDivElement>(null);
   useEffect(() => box.current?.querySelector("button")?.focus(), []);
-  const url = SERVER + path.slice(1);
+  const url = SERVER + path.slice(1) + firstScreen(address, toWhere(link.filters));
   const frame = Object.assign(document.createElement("iframe"), {
     src: url,
-    title: `Live traffic of ${site}`,
+    title: `Live traffic of ${address.site}`,
     width: "100%",
     height: "900",
   });
@@ -38,4 +42,13 @@ export function MadeLink({
       </p>
     </div>
   );
+}
+
+/** Returns the maker's view and range, as far as the link can show them. The link has the site and the filters itself. */
+function firstScreen({ view, range, url, versus }: Address, where: Filters): string {
+  const { isShared, hasRange } = VIEW_TRAITS[view];
+  const start = { ...parseAddress(""), url, view: isShared && hasRange ? view : "traffic" } satisfies Address;
+  const now = Date.now() / 1_000;
+  if (hasFewReaders(where) && (!hasRange || hasMinutes(rangeOf(range, todayOf(now)), now))) return formatAddress(start);
+  return hasRange ? formatAddress({ ...start, range, versus }) : "";
 }

@@ -1,13 +1,13 @@
 // Requests for the shared links of a site.
 
+import type { Filter } from "../../live";
 import { exchange } from "../../live/site-list";
 
 export interface NewLink {
   name: string;
   /** RFC 3339, or a date for its first moment. */
   expires: string;
-  author?: string;
-  section?: string;
+  filters: Filter[];
   origins: string[];
 }
 

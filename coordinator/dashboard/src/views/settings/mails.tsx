@@ -1,15 +1,22 @@
 // Section with the summaries that a site sends by e-mail.
 
 import { Fragment } from "preact";
-import { type MailFailure, postRecord } from "../../live/settings";
+import { useState } from "preact/hooks";
+import { type MailFailure, type OwnerRecord, SettingsError, postRecord } from "../../live/settings";
+import { doubtValue } from "../../parts/changes/doubts";
 import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import { Field } from "../../parts/field";
+import { toWhere } from "../../state/address";
 import { listFixed, listRecords } from "../../state/records";
+import { type SavedView, useSavedViews } from "../../state/saved-views";
 import { capital } from "../../text/format";
+import { parseAuthors } from "../../text/mail-authors";
+import { filtersInWords } from "../../text/names";
 import { Delete, FixedRows, Head, Row, type SectionProps, Suspended, signature } from "./section";
 
 const INTERVALS = ["daily", "weekly", "monthly"];
+const AUTHORS = "Ann Lee <ann@example.com>, Ben Roy <ben@example.com>";
 
 export function Mails({ site, settings }: SectionProps) {
   const servers = listFixed(settings, "mailServer").map((server) => ({ ...server, text: `Sender ${server.text}` }));
@@ -27,7 +34,7 @@ export function Mails({ site, settings }: SectionProps) {
       )}
       {listRecords(settings, "mail").map((mail) => (
         <Fragment key={mail.id}>
-          <Row name={`${capital(mail.interval)} to ${mail.to.join(", ")}`} details={[signature(mail)]}>
+          <Row name={`${capital(mail.interval)} to ${receivers(mail)}`} details={[...scope(mail), signature(mail)]}>
             <Suspended record={mail} subject={`the ${mail.interval} mail`} />
             <Delete record={mail} action="Remove" subject={`the ${mail.interval} mail`}>
               It is no longer sent to {mail.to.join(", ")}.
@@ -43,6 +50,19 @@ export function Mails({ site, settings }: SectionProps) {
   );
 }
 
+function receivers({ to, authors }: OwnerRecord<"mail">): string {
+  return (authors.length > 0 ? authors.map(({ name, to }) => `${name} <${to}>`) : to).join(", ");
+}
+
+function scope({ view, authors }: OwnerRecord<"mail">): string[] {
+  return [view ? `only ${describe(view)}` : "", authors.length > 0 ? "each gets their own numbers" : ""];
+}
+
+/** Has the filters, because an editor can save other ones under the same name. */
+function describe({ name, filters }: Omit<SavedView, "id">): string {
+  return `${name} (${filtersInWords(toWhere(filters))})`;
+}
+
 function Failure({ to, error, isRetried }: MailFailure) {
   return (
     <p class="band" data-kind="partial">
@@ -52,13 +72,54 @@ function Failure({ to, error, isRetried }: MailFailure) {
 }
 
 function MailForm({ site, onClose }: { site: string; onClose: () => void }) {
-  function add(fields: FormData) {
-    return postRecord("mails", { site, interval: fieldText(fields, "interval"), to: fieldList(fields, "to") });
+  const views = useSavedViews(site);
+  const [isByAuthor, setByAuthor] = useState(false);
+
+  async function findDoubts(fields: FormData) {
+    const doubts = [];
+    for (const { name } of parseAuthors(fieldText(fields, "authors")) ?? [])
+      doubts.push(...(await doubtValue(site, { field: "authors", typed: name }, "author")));
+    return doubts;
+  }
+
+  async function add(fields: FormData) {
+    const view = fieldText(fields, "view");
+    const mail = { site, interval: fieldText(fields, "interval"), ...(view !== "" && { view }) };
+    if (!isByAuthor) return postRecord("mails", { ...mail, to: fieldList(fields, "to") });
+    const authors = parseAuthors(fieldText(fields, "authors"));
+    if (!authors) throw new SettingsError(`needs a name and an address for each: write ${AUTHORS}`, 0, "authors");
+    return postRecord("mails", { ...mail, authors });
   }
 
   return (
-    <ChangeForm action="Add mail" onSubmit={add} onClose={onClose}>
-      <Field label="Send to" name="to" inputMode="email" required placeholder="ann@example.com, ben@example.com" />
+    <ChangeForm action="Add mail" findDoubts={findDoubts} onSubmit={add} onClose={onClose}>
+      {isByAuthor ? (
+        <Field key="authors" label="Authors" name="authors" required placeholder={AUTHORS} />
+      ) : (
+        <Field label="Send to" name="to" inputMode="email" required placeholder="ann@example.com, ben@example.com" />
+      )}
+      <fieldset>
+        <legend>Numbers</legend>
+        <label>
+          <input type="radio" name="numbers" checked={!isByAuthor} onChange={() => setByAuthor(false)} />
+          The same for all
+        </label>
+        <label>
+          <input type="radio" name="numbers" checked={isByAuthor} onChange={() => setByAuthor(true)} />
+          Each author gets their own
+        </label>
+      </fieldset>
+      {views.length > 0 && (
+        <fieldset>
+          <legend>Saved view</legend>
+          {[["", "The whole site"], ...views.map((view) => [view.id, describe(view)])].map(([id, name]) => (
+            <label key={id}>
+              <input type="radio" name="view" value={id} defaultChecked={id === ""} />
+              <bdi>{name}</bdi>
+            </label>
+          ))}
+        </fieldset>
+      )}
       <fieldset>
         <legend>Interval</legend>
         {INTERVALS.map((interval) => (

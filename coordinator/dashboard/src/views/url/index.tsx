@@ -16,6 +16,7 @@ import { Origins, PREVIOUS, originQueries } from "./origins";
 import { storyLine, storyLineQueries } from "./story-line";
 import { StoryPanel, storyQuery } from "../../parts/usual/story-panel";
 import { countOf, countQuery, filtersOf, overviewQueries, withFilters } from "../../queries";
+import { filteredDimensions, hidesMinutes } from "../../queries/few-readers";
 import { pageLink } from "../links/demo";
 import { useScope } from "../../queries/scope";
 import { entries, hasValues } from "../../answers/answer";
@@ -54,13 +55,15 @@ export function UrlView(props: ViewProps) {
   if (sharesTotals) delete links["links.page"];
   // A shared link shows no minutes of a page for a city or a campaign.
   const ofStory = useSharedLink() ? { ...readerFilters(where), url: [url] } : filters;
+  // A link to a page has no other stories, and one to a city or a campaign has no minutes.
+  const hasCurve = isComparable && !hidesMinutes({}) && !filteredDimensions({}).includes("url");
   const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
   const targets = isComparable && links["links.each"];
   const goal = siteGoalQuery(scope);
   const queries = {
     // Filters of readers do not change who wrote a page.
     byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
-    ...(isComparable && { story: storyQuery({ ...scope, where: ofStory }) }),
+    ...(hasCurve && { story: storyQuery({ ...scope, where: ofStory }) }),
     ...overview,
     ...links,
     ...(targets && {
@@ -127,7 +130,7 @@ export function UrlView(props: ViewProps) {
       </div>
       <Problems {...screen} />
       <Figures answers={figures} without={isStory && showsLinks ? VISIT_RATES : []} scope={read} />
-      {isStory && isComparable && (
+      {isStory && hasCurve && (
         <StoryPanel answer={answers["story"]} count={countOf(read)} ignoresFilters={ignoresFilters} />
       )}
       <div class="charts">

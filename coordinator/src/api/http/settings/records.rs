@@ -1,4 +1,4 @@
-//! Requests for sites, removals, people, tokens and mails, and the JSON of all records.
+//! Requests for sites, removals, people and tokens, and the JSON of all records.
 
 use super::{Draft, RecordRequest, imported_dates, known_site, new_token, owned_site};
 use crate::api::extension::FixedKind;
@@ -23,9 +23,7 @@ use tidemark_server::routes::{Field, Shape};
 use url::Url;
 
 const MAX_ORIGINS: usize = 50;
-const MAX_RECEIVERS: usize = 20;
-const MAX_ADDRESS_BYTES: usize = 254;
-const INTERVALS: [&str; 3] = ["daily", "weekly", "monthly"];
+pub(super) const MAX_ADDRESS_BYTES: usize = 254;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -221,64 +219,6 @@ impl RecordRequest for NewToken {
     }
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct NewMail {
-    site: String,
-    interval: String,
-    to: Vec<String>,
-}
-
-impl RecordRequest for NewMail {
-    const SHAPE: Shape = Object(
-        "NewMail",
-        &[
-            Field::SITE,
-            Field::required("interval", Choice(&INTERVALS)),
-            Field::required("to", Shape::TEXTS).example("editors@example.com"),
-        ],
-    );
-
-    async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
-        let site = known_site(app, caller, &self.site).await?;
-        if !INTERVALS.contains(&self.interval.as_str()) {
-            return Err(ApiError::invalid_field(
-                "interval",
-                "is not one of mails: give daily, weekly or monthly",
-            ));
-        }
-        let mut to = Vec::from_iter(self.to.iter().map(|address| address.trim().to_owned()));
-        to.sort_by_key(|address| address.to_ascii_lowercase());
-        to.dedup_by(|a, b| a.eq_ignore_ascii_case(b));
-        if !(1..=MAX_RECEIVERS).contains(&to.len()) {
-            return Err(ApiError::invalid_field(
-                "to",
-                format!("has {} addresses: give 1 to {MAX_RECEIVERS}", to.len()),
-            ));
-        }
-        if let Some(invalid) = to.iter().find(|address| !is_mail_address(address)) {
-            return Err(ApiError::invalid_field(
-                "to",
-                format!("has {}: give addresses like ann@example.com", quoted(invalid)),
-            ));
-        }
-        Ok(Draft::new(site, Content::Mail(v1::Mail { interval: self.interval, to })))
-    }
-}
-
-/// Accepts only plain addresses, which mean the same in every header.
-pub(super) fn is_mail_address(text: &str) -> bool {
-    let has_words = |part: &str, signs: &str| {
-        part.split('.').all(|word| {
-            !word.is_empty() && word.chars().all(|letter| letter.is_alphanumeric() || signs.contains(letter))
-        })
-    };
-    let is_host =
-        |host: &str| has_words(host, "-") && !host.split('.').any(|label| label.trim_matches('-') != label);
-    text.len() <= MAX_ADDRESS_BYTES
-        && text.split_once('@').is_some_and(|(user, host)| has_words(user, "+-_'&=%#") && is_host(host))
-}
-
 pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
     match record.content {
         Some(Content::Site(_)) => "site",
@@ -288,6 +228,7 @@ pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
         Some(Content::Mail(_)) => "mail",
         Some(Content::Correction(_)) => "correction",
         Some(Content::Import(_)) => "import",
+        Some(Content::View(_)) => "view",
         None => "unknown",
     }
 }
@@ -306,7 +247,12 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
             "invitedUntil": is_invited(person, now).then(|| time(person.invitation_expires_ms)),
         }),
         Some(Content::Token(token)) => json!({ "name": token.name }),
-        Some(Content::Mail(mail)) => json!({ "interval": mail.interval, "to": mail.to }),
+        Some(Content::Mail(mail)) => json!({
+            "interval": mail.interval, "to": mail.to,
+            "view": mail.view.as_ref().map(|view| json!({ "name": view.name, "filters": view.filters })),
+            "authors": mail.authors.iter().map(|author| json!({ "name": author.name, "to": author.to })).collect::<Value>(),
+        }),
+        Some(Content::View(view)) => json!({ "name": view.name, "filters": view.filters }),
         Some(Content::Correction(v1::Correction { reason, summary, hidden, .. })) => json!({
             "reason": reason, "summary": summary,
             "hidden": hidden.first().map(|hidden| json!({

@@ -1,6 +1,6 @@
 //! Links by which invited people sign in: invitations, and the links that people make or ask for themselves.
 
-use super::records::is_mail_address;
+use super::mails::is_mail_address;
 use super::{MAX_BODY_BYTES, new_token};
 use crate::api::http::site_records::{BODY_TIMEOUT, random_bytes, short_line};
 use crate::api::http::{AppState, query, read_body_within};

@@ -1,6 +1,6 @@
 //! Valid shared links, their secrets, and their JSON.
 
-use super::{AppState, MAX_CHARACTERS, NewRecord, short_line};
+use super::{AppState, FILTERS, MAX_CHARACTERS, NewRecord, check_filters, short_line};
 use crate::api::http::link_gateway::PREFIX;
 use crate::cluster::notes::exchange_links;
 use serde::Deserialize;
@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::owner::view::link_filters;
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::access::token::{hash_secret, new_secret};
@@ -25,7 +26,8 @@ const EXPIRES: Field =
     Field::required("expires", Text).about("RFC 3339, or a date for its first moment.").example("2100-01-01");
 const AUTHOR: Field = Field::optional("author", Text).about("The link shows only this author.");
 const SECTION: Field = Field::optional("section", Text).about("The link shows only this section.");
-const ORIGINS: Field = Field::optional("origins", Shape::TEXTS).about("Origins that may embed the link.");
+const ORIGINS: Field =
+    Field::optional("origins", Shape::TEXTS).about("Origins that may embed the link, and call its routes.");
 const MAKER: Field = Field::optional("maker", Text).about("Token or account that made the link.");
 const LINK: Shape = Object(
     "SharedLink",
@@ -37,6 +39,7 @@ const LINK: Shape = Object(
         EXPIRES,
         AUTHOR,
         SECTION,
+        FILTERS,
         ORIGINS,
     ],
 );
@@ -49,6 +52,8 @@ pub(super) struct NewLink {
     author: Option<String>,
     section: Option<String>,
     #[serde(default)]
+    filters: Vec<v1::Filter>,
+    #[serde(default)]
     origins: Vec<String>,
 }
 
@@ -57,7 +62,7 @@ impl NewRecord for NewLink {
 
     const NOUN: &str = "link";
     const EXAMPLE: &str = r#"{"name": "Sports desk", "section": "Sport", "expires": "2100-01-01"}"#;
-    const REQUEST: Shape = Object("NewSharedLink", &[NAME, EXPIRES, AUTHOR, SECTION, ORIGINS]);
+    const REQUEST: Shape = Object("NewSharedLink", &[NAME, EXPIRES, AUTHOR, SECTION, FILTERS, ORIGINS]);
     const REPLY: Shape = Object(
         "SharedLinks",
         &[
@@ -91,15 +96,23 @@ impl NewRecord for NewLink {
                 format!("too many websites: give at most {MAX_ORIGINS}"),
             ));
         }
-        Ok(v1::SharedLink {
+        let link = v1::SharedLink {
             name: short_line("name", "name", &self.name)?,
             created_ms: now.as_unix_ms(),
             expires_ms: expires.as_unix_ms(),
             dimension: dimension.to_owned(),
             value,
+            filters: self.filters,
             origins: self.origins.iter().map(|page| parse_origin(page)).collect::<Result<_, _>>()?,
             ..v1::SharedLink::default()
-        })
+        };
+        check_filters(app, &link_filters(&link))?;
+        if link.filters.iter().any(|filter| filter.dimension == "request") {
+            let message =
+                "have the kind of request, and a link shows only views of pages: remove that filter";
+            return Err(ApiError::invalid_field("filters", message));
+        }
+        Ok(link)
     }
 
     async fn exchange(
@@ -176,6 +189,7 @@ fn to_json(link: &v1::SharedLink) -> Value {
         "name": one_line(&link.name, " "),
         "created": EventTime::from_unix_ms(link.created_ms).to_string(),
         "expires": EventTime::from_unix_ms(link.expires_ms).to_string(),
+        "filters": link_filters(link),
         "origins": link.origins,
     });
     if !link.maker.is_empty() {
