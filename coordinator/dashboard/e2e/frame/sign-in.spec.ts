@@ -405,7 +405,7 @@ for (const way of ["a company account", "a proxy"]) {
     await page.getByRole("button", { name: "Share with others" }).click();
     await page.getByRole("dialog").getByLabel("Name").fill("Board");
     await page.getByRole("button", { name: "Make link" }).click();
-    const link = await page.getByLabel("Link", { exact: true }).inputValue();
+    const link = new URL("./", await page.getByLabel("Link", { exact: true }).inputValue()).href;
     // The editor's own rights do not widen the link.
     for (const query of [`site=${SHOP}`, `site=${SITE}&measures=revenue_cents`])
       expect((await page.request.get(`${link}v1/query?${query}`)).ok(), query).toBe(false);
