@@ -225,6 +225,20 @@ impl CoordinatorApi {
         crate::cluster::settings::change(&self.0.peers, self.0.queries.unique_name(), apply).await
     }
 
+    /// Stores a token that is valid for one question about a site. Returns its `id` and `secret`.
+    ///
+    /// # Errors
+    /// If the caller does not own the site, the site has all its tokens, or the store does not answer.
+    pub fn add_token_for<'a>(
+        &'a self,
+        caller: &'a Caller,
+        site: &'a str,
+        name: &'a str,
+        question: &'a str,
+    ) -> BoxFuture<'a, Result<serde_json::Value, ApiError>> {
+        Box::pin(super::http::add_token_for(&self.0, caller, site, name, question))
+    }
+
     /// Returns what a node tells the senders of events.
     ///
     /// # Errors

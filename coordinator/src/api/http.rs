@@ -27,7 +27,7 @@ pub use body::read_body_within;
 pub(crate) use events::post_as_member;
 pub use proxy_path::{ProxyPath, ProxyPathError};
 pub use settings::MailedLink;
-pub(crate) use settings::{invited_person, join, links_for_address, refused};
+pub(crate) use settings::{add_token_for, invited_person, join, links_for_address, refused};
 pub(crate) use typed::MAX_FILES;
 
 use crate::cluster::routing::NO_NODES;

@@ -175,6 +175,38 @@ async fn nobody_grants_more_than_they_have() {
 }
 
 #[tokio::test]
+async fn a_list_of_most_read_pages_allows_only_its_question_and_the_sites_own_feed() {
+    const LISTS: &str = "/v1/settings/most-read?name=Home&site=shop.example&top=3";
+    let server = OneServer::start().await;
+    let owner = &server.owner;
+    let reader = Browser { cookie: String::new(), ..owner.clone() };
+    let list = owner.post(LISTS, "").await;
+    let path = list["path"].as_str().unwrap();
+    assert_eq!(reader.get(path).await["pages"], json!([]));
+    assert_eq!(reader.status(&path.replace("top=3", "top=4")).await, 401);
+    let (_, token) = path.split_once("&token=").unwrap();
+    for route in ["events", "query"] {
+        let request = owner.client.post(format!("{}/v1/{route}", owner.server)).bearer_auth(token);
+        assert_eq!(request.json(&json!({"site": SHOP})).send().await.unwrap().status(), 401, "{route}");
+    }
+    assert_eq!(owner.delete(&list).await, 204);
+    assert_eq!(reader.status(path).await, 401);
+
+    // Nobody reads these lists, so no feed is fetched.
+    for (feed, status) in [
+        ("https://shop.example/feed", 200),
+        ("https://www.shop.example:443/feed", 200),
+        ("http://shop.example/feed", 400),
+        ("https://shop.example:8443/feed", 400),
+        ("https://shop.example.other.example/feed", 400),
+        (owner.server.as_str(), 400),
+    ] {
+        let reply = owner.send(Method::POST, &format!("{LISTS}&feed={feed}"), "").await;
+        assert_eq!(reply.status(), status, "{feed}");
+    }
+}
+
+#[tokio::test]
 async fn flags_win_over_records_and_are_listed_as_fixed() {
     let server = OneServer::start_with(&["--site-timezone", "fixed.example=Europe/Berlin"]).await;
     let owner = &server.owner;

@@ -69,7 +69,7 @@ fn a_removed_owner_neither_strikes_back_nor_returns_by_a_spare_link() {
 fn the_tokens_of_an_owner_stop_on_the_sites_that_the_owner_loses() {
     let mut version = owners();
     for site in ["a", "b"] {
-        let token = record(site, site, Content::Token(v1::SenderToken::default()));
+        let token = record(site, site, Content::Token(v1::SiteToken::default()));
         change::put(&mut version, &author("bob", "*"), token).unwrap();
     }
     change::put(&mut version, &author("ann", "*"), invited("bob", "b", Role::Owner)).unwrap();
@@ -93,7 +93,7 @@ fn one_record_past_a_limit_is_refused_only_on_its_site() {
     let hiding = v1::Correction { hidden: vec![v1::HiddenEvents::default()], ..v1::Correction::default() };
     let large = v1::Correction { reason: "x".repeat(200 << 10), ..v1::Correction::default() };
     for (content, most) in [
-        (Content::Token(v1::SenderToken::default()), 20),
+        (Content::Token(v1::SiteToken::default()), 20),
         (Content::Mail(v1::Mail::default()), 10),
         (Content::Person(v1::Person::default()), 500),
         (Content::Correction(hiding), 100),

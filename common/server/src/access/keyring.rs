@@ -181,7 +181,7 @@ impl Keyring {
                 Content::Token(token) => (
                     token.key.as_slice(),
                     token_holder(&record.id, &token.name),
-                    [Scope::Ingest].into(),
+                    BTreeSet::from_iter(token.question.is_empty().then_some(Scope::Ingest)),
                     None,
                 ),
                 _ => continue,

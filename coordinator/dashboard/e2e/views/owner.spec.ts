@@ -109,6 +109,40 @@ async function makeToken(page: Page, name: string): Promise<string> {
   return token;
 }
 
+test("an owner puts the most read pages of a section on the site, and revokes the list", async ({ page }) => {
+  const headline = "<b>Mugs</b> & cups";
+  const section = 'Tea, "hot"';
+  await setUpShop(page);
+  await openView(page, "Settings");
+  const headers = { authorization: `Bearer ${await makeToken(page, "Shop server")}` };
+  const views = (url: string, dimensions: object) =>
+    Array.from({ length: 10 }, (_, reader) => ({ site: SHOP, url, visitor: `reader ${reader}`, dimensions }));
+  const data = [...views("/mugs", { title: headline, section }), ...views("/pans", { title: "Pans", section: "Tea" })];
+  await expect(await page.request.post(new URL("v1/events", page.url()).href, { headers, data })).toBeOK();
+
+  await button(page, "Make a most read list").click();
+  await expectAccessible(page);
+  await page.getByLabel("Name").fill("Sidebar");
+  await page.getByLabel("Feed").fill("other.example/feed.xml");
+  await button(page, "Make list").click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText(`is not on ${SHOP}`);
+  await submit(page, "Make list", { Feed: "", Section: section });
+  const html = `<!doctype html>${await page.getByRole("textbox", { name: "Code for your page" }).inputValue()}`;
+  const address = await page.getByRole("textbox", { name: "Address" }).inputValue();
+  await button(page, "Done").click();
+  await expect(row(page, "Sidebar")).toContainText("top 5 of the last hour");
+
+  website.on("request", (_, response) => response.setHeader("content-type", "text/html").end(html));
+  const reader = await page.context().newPage();
+  await reader.goto(`http://${SHOP}/`);
+  await expect(reader.getByRole("link")).toHaveText([headline]);
+  await expect(reader.getByRole("link")).toHaveAttribute("href", `https://${SHOP}/mugs`);
+
+  await button(row(page, "Sidebar"), "Revoke").click();
+  await submit(page, "Revoke");
+  expect((await page.request.get(address)).status()).toBe(401);
+});
+
 test("an owner sets up two sites, invites a viewer, and corrects the past", async ({ page, browser }) => {
   const ownerLink = await printedLink();
   const viewer = await browser.newPage();

@@ -20,7 +20,8 @@ interface Contents {
     /** Number of mails that go to the person's address. */
     receives: number;
   };
-  token: { name: string };
+  /** The token of a list of most read pages has its parameters as `question`. */
+  token: { name: string; question: string };
   mail: {
     interval: string;
     to: string[];
@@ -40,7 +41,7 @@ interface Contents {
 }
 
 export type MadeRecord = { id: string; sites: [string] } & (
-  | { kind: "token"; name: string }
+  | { kind: "token"; name: string; question: string }
   | { kind: "mail"; interval: string; to: string[] }
 );
 
@@ -167,6 +168,11 @@ export function fetchSettings(site = ""): Promise<Settings> {
 
 export function postRecord<List extends keyof NewRecords>(list: List, record: NewRecords[List]) {
   return request<{ id: string; secret?: string }>("POST", `settings/${list}`, JSON.stringify(record));
+}
+
+/** Returns the address of a new list of most read pages, without its server. */
+export function postMostRead(parameters: Record<string, string>) {
+  return request<{ path: string }>("POST", `settings/most-read?${new URLSearchParams(parameters)}`, null);
 }
 
 export function deleteRecord(id: string): Promise<void> {

@@ -244,9 +244,27 @@ async fn post<R: RecordRequest>(
 ) -> Result<Json<Value>, ApiError> {
     let author = author(&caller)?;
     let request: R = super::query::read(&read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?)?;
-    let Draft { id, sites, content, mut reply } = request.check(&app, &caller).await?;
+    Ok(Json(store(&app, &author, request.check(&app, &caller).await?).await?))
+}
+
+/// Stores a token that is valid for one question, and returns its `id` and `secret`.
+pub(crate) async fn add_token_for(
+    app: &AppState,
+    caller: &Caller,
+    site: &str,
+    name: &str,
+    question: &str,
+) -> Result<Value, ApiError> {
+    let author = author(caller)?;
+    let site = known_site(app, caller, site).await?;
+    store(app, &author, records::token_draft(site, name, Some(question))?).await
+}
+
+/// Returns the reply to the request of a draft.
+async fn store(app: &AppState, author: &Author, draft: Draft) -> Result<Value, ApiError> {
+    let Draft { id, sites, content, mut reply } = draft;
     if content.is_none() {
-        return Ok(Json(reply));
+        return Ok(reply);
     }
     let attempt = app.queries.unique_name();
     let id = id.unwrap_or_else(|| format!("{attempt:016x}"));
@@ -258,12 +276,12 @@ async fn post<R: RecordRequest>(
         ..v1::OwnerRecord::default()
     };
     settings::change(&app.peers, attempt, |version| {
-        change::put(version, &author, record.clone()).map_err(refused)
+        change::put(version, author, record.clone()).map_err(refused)
     })
     .await?;
     tracing::info!(id = record.id, kind = records::kind(&record), sites = ?record.sites, by = author.holder, "changed a setting");
     reply["id"] = record.id.into();
-    Ok(Json(reply))
+    Ok(reply)
 }
 
 fn record_id(uri: &Uri) -> Result<String, ApiError> {
@@ -328,9 +346,10 @@ async fn delete(
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn new_token() -> Result<(String, v1::StoredKey), ApiError> {
+fn new_token(question: Option<&str>) -> Result<(String, v1::StoredKey), ApiError> {
     let token = Token::for_settings(random_bytes()?);
-    Ok((token.text().to_owned(), v1::StoredKey { id: token.id().to_string(), hash: token.hash().to_hex() }))
+    let hash = question.map_or_else(|| token.hash(), |question| token.hash_with(question));
+    Ok((token.text().to_owned(), v1::StoredKey { id: token.id().to_string(), hash: hash.to_hex() }))
 }
 
 fn author(caller: &Caller) -> Result<Author, Forbidden> {

@@ -134,7 +134,7 @@ impl SlotState {
     }
 }
 
-fn unavailable() -> ApiError {
+pub(super) fn unavailable() -> ApiError {
     let message = "the list is not available yet: retry later";
     let error = ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message);
     ApiError { retry_after: Some(RETRY), ..error }

@@ -4,6 +4,7 @@
 
 mod cache;
 mod feed;
+mod making;
 mod question;
 mod ranking;
 
@@ -28,16 +29,22 @@ use tidemark_server::routes::{Content, Field, Route, Routes};
 /// Caches may keep a list as long as the coordinator does, and for a day while the coordinator fails.
 const CACHING: &str = "public, max-age=30, stale-while-revalidate=30, stale-if-error=86400";
 
-const PARAMETERS: &[Field] = &[
-    Field::SITE,
-    Field::optional("since", Text).about("From `5m` to `7d`.").example("1h"),
-    Field::optional("top", Integer).about("Number of pages."),
-    Field::optional("minimum", Integer).about("Readers that a page needs."),
-    Field::optional("where", Shape::TEXTS).about("Conditions, like `section=sport`."),
-    Field::optional("feed", Shape::TEXTS).about("Feeds with the only stories that the list may have."),
-    Field::optional("numbers", Boolean).about("Shows the number of readers."),
-    Field::optional("token", Text).about("Token for exactly these parameters."),
-];
+const PARAMETERS: &[Field] =
+    &parameters_with(Field::optional("token", Text).about("Token for exactly these parameters."));
+
+/// Returns the parameters of a question, and one more.
+const fn parameters_with(last: Field) -> [Field; 8] {
+    [
+        Field::SITE,
+        Field::optional("since", Text).about("From `5m` to `7d`.").example("1h"),
+        Field::optional("top", Integer).about("Number of pages."),
+        Field::optional("minimum", Integer).about("Readers that a page needs."),
+        Field::optional("where", Shape::TEXTS).about("Conditions, like `section=sport`."),
+        Field::optional("feed", Shape::TEXTS).about("Feeds with the only stories that the list may have."),
+        Field::optional("numbers", Boolean).about("Shows the number of readers."),
+        last,
+    ]
+}
 
 const LIST: Shape = Object(
     "MostRead",
@@ -73,7 +80,7 @@ pub(crate) fn routes(api: &CoordinatorApi) -> Routes {
         .reply(200, &[Content::Json(LIST)])
         .errors(&[401])
         .asks_nodes();
-    Routes::default().route(route, serve).with_state(state)
+    Routes::default().route(route, serve).with_state(state).merge(making::routes(api))
 }
 
 async fn serve(State((api, caches)): State<(CoordinatorApi, Arc<Caches>)>, request: Parts) -> Response {
@@ -109,6 +116,8 @@ fn permitted_question(api: &CoordinatorApi, request: &Parts) -> Result<(MostRead
     let token = tokens.first().map_or("", |(_, token)| token.as_str());
     let caller = api.access().caller_for(request, token, &question.parameters()).map_err(|rejection| {
         let problem = match rejection {
+            // Caches keep their list after this status.
+            TokenRejection::Unconfirmed => return cache::unavailable(),
             TokenRejection::Revoked => "the token was revoked",
             TokenRejection::Expired => "the token has expired",
             TokenRejection::Missing if api.access().is_open() => {
@@ -116,7 +125,7 @@ fn permitted_question(api: &CoordinatorApi, request: &Parts) -> Result<(MostRead
             }
             _ => "the address has no token for its parameters",
         };
-        let message = format!("{problem}: make an address with `tidemark token most-read`");
+        let message = format!("{problem}: make an address in Settings, or with `tidemark token most-read`");
         ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", message)
     })?;
     // Otherwise every caller could make the coordinator fetch any address.

@@ -70,7 +70,7 @@ impl MostReadQuestion {
                 }
                 _ => {
                     let message =
-                        "is not a parameter: give site, since, top, minimum, where, feed, numbers and token";
+                        "is not a parameter: a list has site, since, top, minimum, where, feed and numbers";
                     return Err(ApiError::invalid_field(name, message));
                 }
             }

@@ -26,7 +26,7 @@ const TABLE: [(&str, &str); 9] = [
     (
         "owner root",
         "DELETE /v1/settings, POST /v1/settings/sites, POST /v1/settings/people, POST /v1/settings/tokens, POST /v1/settings/mails, \
-         POST /v1/settings/corrections, POST /v1/settings/resumptions",
+         POST /v1/settings/corrections, POST /v1/settings/resumptions, POST /v1/settings/most-read",
     ),
     ("viewer editor owner root", "POST /v1/settings/me"),
     ("root", "POST /v1/settings/removals"),

@@ -81,7 +81,8 @@ function RemovalForm({ person, onClose }: { person: OwnerRecord<"person">; onClo
       )}
       {person.made.some(({ kind }) => kind === "token") && (
         <p class="muted">
-          A suspended token sends no events. The person may still have a copy of a token that you keep.
+          A suspended token sends no events, and shows no list. The person may still have a copy of a token that you
+          keep.
         </p>
       )}
     </ChangeForm>
@@ -91,7 +92,7 @@ function RemovalForm({ person, onClose }: { person: OwnerRecord<"person">; onClo
 function MadeName({ record }: { record: MadeRecord }) {
   return record.kind === "token" ? (
     <>
-      the token “<bdi>{record.name}</bdi>”
+      the {record.question ? "most read list" : "token"} “<bdi>{record.name}</bdi>”
     </>
   ) : (
     <>

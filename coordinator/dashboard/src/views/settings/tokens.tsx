@@ -1,4 +1,4 @@
-// Section with the tokens of servers that send events.
+// Section with the tokens of servers that send events, and those of lists of most read pages.
 
 import { useState } from "preact/hooks";
 import { SERVER } from "../../live";
@@ -10,9 +10,12 @@ import { Field } from "../../parts/field";
 import { listFixed, listRecords } from "../../state/records";
 import { Command } from "../setup";
 import { orderLine } from "../setup/lines";
+import { MostRead } from "./most-read";
 import { Delete, FixedRows, Head, Made, Row, type SectionProps, Suspended, signature } from "./section";
 
 export function Tokens({ site, settings }: SectionProps) {
+  const tokens = listRecords(settings, "token");
+  const senders = tokens.filter(({ question }) => question === "");
   return (
     <>
       <Head about={`With a token, your shop’s server sends orders and other events of ${site}. It can read nothing.`}>
@@ -20,7 +23,7 @@ export function Tokens({ site, settings }: SectionProps) {
           {(close) => <TokenForm site={site} onClose={close} />}
         </Opener>
       </Head>
-      {listRecords(settings, "token").map((token) => (
+      {senders.map((token) => (
         <Row key={token.id} name={token.name} details={[signature(token)]}>
           <Suspended record={token} subject={token.name} />
           <Delete record={token} action="Revoke" subject={token.name}>
@@ -29,6 +32,7 @@ export function Tokens({ site, settings }: SectionProps) {
         </Row>
       ))}
       <FixedRows values={listFixed(settings, "token")} />
+      <MostRead site={site} lists={tokens.filter(({ question }) => question !== "")} />
     </>
   );
 }

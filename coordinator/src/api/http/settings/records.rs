@@ -211,12 +211,17 @@ impl RecordRequest for NewToken {
 
     async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
         let site = known_site(app, caller, &self.site).await?;
-        let (secret, key) = new_token()?;
-        let id = Some(key.id.clone());
-        let content =
-            Content::Token(v1::SenderToken { name: short_line("name", "name", &self.name)?, key: Some(key) });
-        Ok(Draft { id, reply: json!({ "secret": secret }), ..Draft::new(site, content) })
+        token_draft(site, &self.name, None)
     }
+}
+
+/// With a question, the token is valid only for that.
+pub(super) fn token_draft(site: String, name: &str, question: Option<&str>) -> Result<Draft, ApiError> {
+    let name = short_line("name", "name", name)?;
+    let (secret, key) = new_token(question)?;
+    let id = Some(key.id.clone());
+    let token = v1::SiteToken { name, key: Some(key), question: question.unwrap_or_default().to_owned() };
+    Ok(Draft { id, reply: json!({ "secret": secret }), ..Draft::new(site, Content::Token(token)) })
 }
 
 pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
@@ -246,7 +251,7 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
             "name": person.name, "role": person.role, "hasJoined": !person.keys.is_empty(),
             "invitedUntil": is_invited(person, now).then(|| time(person.invitation_expires_ms)),
         }),
-        Some(Content::Token(token)) => json!({ "name": token.name }),
+        Some(Content::Token(token)) => json!({ "name": token.name, "question": token.question }),
         Some(Content::Mail(mail)) => json!({
             "interval": mail.interval, "to": mail.to,
             "view": mail.view.as_ref().map(|view| json!({ "name": view.name, "filters": view.filters })),

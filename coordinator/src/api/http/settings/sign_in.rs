@@ -138,7 +138,7 @@ pub(crate) async fn join(app: &AppState, secret: &str, name: &str, email: &str) 
     let email = own_address(email)?;
     invited_person(app, secret).await?;
     let hash = hash_secret(secret);
-    let (token, key) = new_token()?;
+    let (token, key) = new_token(None)?;
     settings::change(&app.peers, app.queries.unique_name(), |version| {
         let person = links::join(version, &hash, &key, &name, app.queries.now()).ok_or_else(ended)?;
         if !email.is_empty() {

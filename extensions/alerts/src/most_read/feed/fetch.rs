@@ -238,7 +238,7 @@ pub(super) fn nested_address(feed: &Url, base: &Url, text: &str) -> Option<Url> 
 }
 
 /// Compares hosts without `www.`, and ports other than the default.
-pub(super) fn is_same_server(a: &Url, b: &Url) -> bool {
+pub(in crate::most_read) fn is_same_server(a: &Url, b: &Url) -> bool {
     a.port() == b.port() && a.host_str().zip(b.host_str()).is_some_and(|(a, b)| is_host_of(a, b))
 }
 

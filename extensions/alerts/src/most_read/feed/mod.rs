@@ -17,6 +17,7 @@ use crate::delivery::client;
 use crate::reading::pages::{self, Headlines};
 use archive::{Archive, RETENTION};
 use fetch::Fetcher;
+pub(super) use fetch::is_same_server;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
@@ -31,6 +32,8 @@ use tokio::time::Instant;
 use url::Url;
 
 const MAX_FEEDS: usize = 1_000;
+/// An owner can make and revoke any number of lists, whose feeds stay.
+const MAX_SITE_FEEDS: usize = 64;
 /// Pause after a refresh for each of its files, so that a large index is read less often.
 const PAUSE_PER_FILE: Duration = Duration::from_secs(5);
 const BACKOFF: Backoff = Backoff { first: Duration::from_secs(2), most: Duration::from_secs(30) };
@@ -76,9 +79,7 @@ impl FeedCache {
         let feed = feeds
             .remove(&key)
             .map_or_else(|| Arc::new(Feed::new(site, address).into()), |cached| cached.feed);
-        if feeds.len() >= MAX_FEEDS
-            && let Some(oldest) = oldest_of_largest_site(&feeds)
-        {
+        if let Some(oldest) = displaced_by(&feeds, site) {
             feeds.remove(&oldest);
         }
         feeds.insert(key, CachedFeed { feed: Arc::clone(&feed), used_at: now });
@@ -86,12 +87,16 @@ impl FeedCache {
     }
 }
 
-fn oldest_of_largest_site(feeds: &HashMap<(String, Url), CachedFeed>) -> Option<(String, Url)> {
+/// Returns the feed that must make room for another one of a site: the oldest of that site, or else of the largest.
+fn displaced_by(feeds: &HashMap<(String, Url), CachedFeed>, site: &str) -> Option<(String, Url)> {
     let mut counts: HashMap<&str, usize> = HashMap::new();
     for (site, _) in feeds.keys() {
         *counts.entry(site.as_str()).or_default() += 1;
     }
-    let oldest = feeds.iter().min_by_key(|(key, cached)| (Reverse(counts[key.0.as_str()]), cached.used_at));
+    let is_site_full = counts.get(site).is_some_and(|&count| count >= MAX_SITE_FEEDS);
+    let candidates =
+        feeds.iter().filter(|(key, _)| if is_site_full { key.0 == site } else { feeds.len() >= MAX_FEEDS });
+    let oldest = candidates.min_by_key(|(key, cached)| (Reverse(counts[key.0.as_str()]), cached.used_at));
     oldest.map(|(key, _)| key.clone())
 }
 
@@ -252,7 +257,7 @@ impl Feed {
     /// Asks the site if the stories with these headlines still exist, once the feed no longer tells.
     async fn check_pages(&mut self, headlines: &HashSet<String>, deadline: Instant, now: EventTime) {
         let is_on_site =
-            pages::link(&self.site, "/").is_some_and(|home| fetch::is_same_server(&home, &self.address));
+            pages::link(&self.site, "/").is_some_and(|home| is_same_server(&home, &self.address));
         if !is_on_site || self.is_throttled {
             return;
         }

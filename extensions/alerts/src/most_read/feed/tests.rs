@@ -288,15 +288,19 @@ fn warnings_name_a_limited_number_of_pages_that_would_be_listed() {
 }
 
 #[test]
-fn the_number_of_feeds_is_bounded() {
+fn the_number_of_feeds_is_bounded_for_each_site_and_for_all() {
     let cache = FeedCache::default();
-    for number in 0..=MAX_FEEDS as i64 {
-        let site = if number == 0 { "b.example" } else { "a.example" };
-        cache.feed(
-            site,
-            &format!("https://{site}/{number}").parse().unwrap(),
-            EventTime::from_unix_ms(number),
-        );
+    let add = |site: &str, number: usize| {
+        let address = format!("https://{site}/{number}").parse().unwrap();
+        cache.feed(site, &address, EventTime::from_unix_ms(number as i64));
+    };
+    add("b.example", 0);
+    for number in 0..=MAX_SITE_FEEDS {
+        add("a.example", number);
+    }
+    assert_eq!(locked(&cache.0).len(), 1 + MAX_SITE_FEEDS);
+    for number in 0..MAX_FEEDS {
+        add(&format!("{}.example", number / 2), number);
     }
     assert!(locked(&cache.0).keys().any(|(site, _)| site == "b.example"));
     assert_eq!(locked(&cache.0).len(), MAX_FEEDS);
