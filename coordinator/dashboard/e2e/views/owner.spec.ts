@@ -44,7 +44,7 @@ test.beforeEach(async () => {
 });
 
 test.afterEach(async () => {
-  website.close().closeAllConnections();
+  website.removeAllListeners("request").close().closeAllConnections();
   await server.kill();
   mailServer.end();
   rmSync(folder, { recursive: true, force: true });
