@@ -21,7 +21,6 @@ use tidemark_proto::v1;
 use tidemark_server::net::link::Link;
 use tidemark_server::work;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tower::ServiceExt as _;
@@ -41,7 +40,7 @@ const MAX_QUEUED_BYTES: usize = 12 << 20;
 /// Changes do not wait for the reply to earlier ones, because a crash would lose them meanwhile.
 const OPEN_CHANGES: usize = 4;
 
-/// Another edge. Its tasks end when it is dropped.
+/// Another edge. Its tasks end when it is dropped, except for the calls with posts.
 pub(crate) struct Peer {
     pub(super) id: u64,
     connection: Arc<Connection>,
@@ -334,7 +333,6 @@ impl Connection {
     }
 
     async fn send_posts(self: Arc<Self>, peers: Arc<Peers>, mut queued: mpsc::UnboundedReceiver<QueuedPost>) {
-        let mut calls = JoinSet::new();
         while let Some(first) = queued.recv().await {
             if queued.is_empty() {
                 sleep(peers.parts.gather).await;
@@ -347,8 +345,9 @@ impl Connection {
                 posts.extend_from_slice(&next.encoded);
                 waiting.push(next.outcome);
             }
-            calls.spawn(Arc::clone(&self).pass(Arc::clone(&peers), posts, waiting));
-            while calls.try_join_next().is_some() {}
+            // The edge may be storing these posts when its address changes. Another owner would not know their ids yet.
+            let call = Arc::clone(&self).pass(Arc::clone(&peers), posts, waiting);
+            tokio::spawn(peers.closed.clone().run_until_cancelled_owned(call));
         }
     }
 
