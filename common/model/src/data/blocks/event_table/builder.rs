@@ -143,7 +143,7 @@ impl EventTableBuilder {
         let mut has_salts = false;
         let mut used_pages = Vec::new();
         list_unknown(&block.page, events, &mut vec![NO_ID; block.pages.len()], &mut used_pages);
-        // The name of a salted page is no text of the table.
+        // The table stores the URL of a salted page without its salt, so `page` interns that one.
         let urls = pick(&block.pages, &used_pages).map(|page| page.url);
         let urls = Vec::from_iter(urls.filter(|&url| unsalted_url(block.text(url)).is_none()));
         ids.intern_column(&urls, &Vec::from_iter(0..urls.len() as u32));
