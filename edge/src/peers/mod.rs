@@ -334,8 +334,8 @@ impl Peers {
     /// Returns the ids of the tokens of the present and the former edges.
     fn other_tokens(&self) -> Vec<String> {
         let roster = self.roster.read();
-        let former = roster.former.iter().map(token_id);
-        roster.others.values().map(|peer| peer.token_id()).chain(former).map(str::to_owned).collect()
+        let former = roster.former.iter().map(token_id).map(str::to_owned);
+        roster.others.values().map(|peer| peer.token_id()).chain(former).collect()
     }
 
     /// Follows the edges that a node names, unless their tokens have ended. One that it does not name stays while it answers: the node may
@@ -344,9 +344,9 @@ impl Peers {
         let is_valid = |token: &str| ended_tokens.iter().all(|ended| ended != token);
         let mut others = BTreeMap::new();
         let mut before = self.roster.read().others.clone();
-        before.retain(|_, peer| is_valid(peer.token_id()));
+        before.retain(|_, peer| is_valid(&peer.token_id()));
         for described in named.iter().filter(|described| is_valid(token_id(described))) {
-            let known = before.remove(&described.id).filter(|peer| peer.update(described));
+            let known = before.remove(&described.id).filter(|peer| peer.update(self, described));
             if described
                 .contact
                 .as_ref()

@@ -56,15 +56,28 @@ struct QueuedPost {
 
 struct Connection {
     edge: u64,
-    contact: v1::EdgeContact,
     key: Salt,
-    link: Link,
+    route: RwLock<Arc<Route>>,
     sites: RwLock<BTreeSet<String>>,
     state: watch::Sender<PeerState>,
     changes: Mutex<QueuedChanges>,
     has_changes: Notify,
     /// Asks for a call that finds out how the edge is.
     wake: Notify,
+}
+
+/// Address of an edge, with the connection to it.
+struct Route {
+    contact: v1::EdgeContact,
+    link: Link,
+}
+
+impl Route {
+    fn new(peers: &Peers, described: &v1::OtherEdge) -> Option<Arc<Self>> {
+        let contact = described.contact.clone()?;
+        let link = peers.parts.connect.connect_anonymously(&contact.address, contact.has_tls).ok()?;
+        Some(Arc::new(Self { contact, link }))
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq)]
@@ -97,11 +110,9 @@ struct QueuedChanges {
 impl Peer {
     /// Returns `None` if the description is invalid.
     pub(super) fn start(peers: &Arc<Peers>, described: &v1::OtherEdge) -> Option<Arc<Self>> {
-        let contact = described.contact.clone()?;
         let connection = Arc::new(Connection {
             edge: described.id,
-            link: peers.parts.connect.connect_anonymously(&contact.address, contact.has_tls).ok()?,
-            contact,
+            route: RwLock::new(Route::new(peers, described)?),
             key: described.key[..].try_into().ok()?,
             sites: RwLock::new(described.sites.iter().cloned().collect()),
             state: watch::Sender::default(),
@@ -121,24 +132,35 @@ impl Peer {
         Some(Arc::new(Self { id: described.id, connection, posts, _stop: stop.drop_guard() }))
     }
 
-    /// Takes the sites of a new description. Returns false if it needs another connection.
-    pub(super) fn update(&self, described: &v1::OtherEdge) -> bool {
-        *self.connection.sites.write() = described.sites.iter().cloned().collect();
-        described.contact.as_ref() == Some(&self.connection.contact)
-            && described.key[..] == self.connection.key
+    /// Takes the sites and the address of a new description. Returns false if it needs another peer.
+    ///
+    /// An edge that has restarted may own its sites through a node before its new address is known. If it counted as away until that address
+    /// has answered, a second edge would place their posts meanwhile, and one of the two would lose a part of a visit.
+    pub(super) fn update(&self, peers: &Peers, described: &v1::OtherEdge) -> bool {
+        let connection = &self.connection;
+        if described.key[..] != connection.key {
+            return false;
+        }
+        if described.contact.as_ref() != Some(&connection.route().contact) {
+            let Some(route) = Route::new(peers, described) else { return false };
+            *connection.route.write() = route;
+            connection.wake.notify_one();
+        }
+        *connection.sites.write() = described.sites.iter().cloned().collect();
+        true
     }
 
     pub(super) fn describe(&self) -> v1::OtherEdge {
         v1::OtherEdge {
             id: self.id,
-            contact: Some(self.connection.contact.clone()),
+            contact: Some(self.connection.route().contact.clone()),
             key: self.connection.key.to_vec().into(),
             sites: self.connection.sites.read().iter().cloned().collect(),
         }
     }
 
-    pub(super) fn token_id(&self) -> &str {
-        &self.connection.contact.token
+    pub(super) fn token_id(&self) -> String {
+        self.connection.route().contact.token.clone()
     }
 
     pub(super) fn has_site(&self, name: &str) -> bool {
@@ -245,6 +267,10 @@ impl MemoryCopy {
 }
 
 impl Connection {
+    fn route(&self) -> Arc<Route> {
+        Arc::clone(&self.route.read())
+    }
+
     async fn send_changes(self: Arc<Self>, peers: Arc<Peers>) {
         let mut calls: FuturesUnordered<BoxFuture<'_, bool>> = FuturesUnordered::new();
         loop {
@@ -345,7 +371,7 @@ impl Connection {
                 posts.extend_from_slice(&next.encoded);
                 waiting.push(next.outcome);
             }
-            // The edge may be storing these posts when its address changes. Another owner would not know their ids yet.
+            // The edge may be storing these posts when it leaves the roster. Another owner would not know their ids yet.
             let call = Arc::clone(&self).pass(Arc::clone(&peers), posts, waiting);
             tokio::spawn(peers.closed.clone().run_until_cancelled_owned(call));
         }
@@ -406,10 +432,11 @@ impl Connection {
     }
 
     async fn post(&self, caller: u64, sealed: Vec<u8>) -> Result<Bytes, String> {
-        let request = Request::post(format!("{}{}", self.contact.path, message::PATH))
+        let route = self.route();
+        let request = Request::post(format!("{}{}", route.contact.path, message::PATH))
             .header(message::CALLER, message::caller_header(caller, &self.key))
             .body(tonic::body::Body::new(Body::from(sealed)));
-        let reply = self.link.clone().oneshot(request.map_err(|error| cause(&error))?).await;
+        let reply = route.link.clone().oneshot(request.map_err(|error| cause(&error))?).await;
         let (head, body) = reply.map_err(|error| cause(&error))?.into_parts();
         if !head.status.is_success() {
             return Err(format!("its address answers {}", head.status));
@@ -421,7 +448,8 @@ impl Connection {
         let rank = |state: &PeerState| {
             (state.standing.map(|standing| (standing.run, standing.fitness)), state.failures >= WAYS)
         };
-        let edge = &self.contact.address;
+        let route = self.route();
+        let edge = &route.contact.address;
         let mut has_news = false;
         self.state.send_modify(|state| {
             // Several calls may have been open on the way that has failed.
