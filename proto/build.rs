@@ -57,6 +57,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("Query", "group_by"),
         ("Query", "order_by"),
         ("Query", "week_start"),
+        ("Query", "limit_per_site"),
         ("Filter", "not_in"),
         ("Filter", "not_prefix"),
         ("Filter", "not_suffix"),
@@ -67,6 +68,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         let path = format!("tidemark.v1.{message}.{name}");
         config = config.field_attribute(path, format!("#[serde(alias = \"{name}\")]"));
     }
+    config = config
+        .field_attribute("tidemark.v1.Why.site", "#[serde(skip_serializing_if = \"String::is_empty\")]");
     config.compile_fds(descriptors.clone())?;
     if grpc {
         compile_servers(descriptors, &Path::new(&out_dir).join(SERVERS))?;

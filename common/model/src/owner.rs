@@ -19,7 +19,7 @@ pub mod view;
 pub use tidemark_proto::v1::owner_record::Content;
 
 use crate::data::calendar::{ALL_SITES, SiteCalendars, Timezone};
-use crate::data::web::canonical::site_name;
+use crate::data::web::canonical::{join_sites, listed_sites, site_name};
 use crate::query::SiteSelection;
 use crate::query::corrections::Corrections;
 use serde::{Deserialize, Serialize};
@@ -79,9 +79,9 @@ pub fn person_name(holder: &str) -> Option<&str> {
     holder.strip_prefix("person ")?.split_once(" (")?.1.strip_suffix(')')
 }
 
-/// Returns true if a list of sites has this one, or stands for all.
-pub fn includes(sites: &[String], site: &str) -> bool {
-    sites.iter().any(|listed| listed == site || listed == ALL_SITES)
+/// Returns true if the sites of a record or a right have this site, or each site of this list, or stand for all.
+pub fn includes(sites: &[String], wanted: &str) -> bool {
+    listed_sites(wanted).all(|site| sites.iter().any(|listed| listed == site || listed == ALL_SITES))
 }
 
 /// Returns the name of the alert that sends the mail of a record.
@@ -89,7 +89,7 @@ pub fn alert_name(mail: &v1::OwnerRecord) -> String {
     format!("mail-{}", mail.id)
 }
 
-/// Returns the site of a record other than a person.
+/// Returns the site of a record other than a person, a saved view or a mail.
 pub fn only_site(record: &v1::OwnerRecord) -> &str {
     record.sites.first().map_or("", String::as_str)
 }
@@ -170,6 +170,10 @@ impl Settings {
                 Some(Content::Site(site)) => {
                     timezones.extend(record.sites.first().cloned().zip(site.timezone.parse().ok()))
                 }
+                Some(Content::View(view) | Content::Mail(v1::Mail { view: Some(view), .. })) => {
+                    let timezone = view.timezone.parse().ok().filter(|_| record.sites.len() > 1);
+                    timezones.extend(timezone.map(|timezone| (join_sites(&record.sites), timezone)));
+                }
                 Some(_) => {}
             }
         }
@@ -188,10 +192,8 @@ impl Settings {
 
     /// Returns those of them that a query would read.
     pub fn removed_among(&self, sites: &SiteSelection) -> BTreeSet<String> {
-        sites.only().map_or_else(
-            || self.removed.clone(),
-            |site| self.removed.get(site).cloned().into_iter().collect(),
-        )
+        let Some(sites) = sites.listed() else { return self.removed.clone() };
+        listed_sites(sites).filter_map(|site| self.removed.get(site).cloned()).collect()
     }
 
     /// Returns true for a removed site in any spelling.
@@ -199,12 +201,13 @@ impl Settings {
         !self.removed.is_empty() && self.removed.contains(&*site_name(site))
     }
 
-    /// Returns the records in effect: all people, and the other records of sites that are not removed.
+    /// Returns the records in effect: all people, and the other records with a site that is not removed.
     pub fn in_effect(&self) -> impl Iterator<Item = (&v1::OwnerRecord, &Content)> + Clone {
         let all = self.version.records.iter().filter_map(|record| Some((record, record.content.as_ref()?)));
         all.filter(|(record, content)| {
             !record.is_suspended
-                && (matches!(content, Content::Person(_)) || !self.is_removed(only_site(record)))
+                && (matches!(content, Content::Person(_))
+                    || record.sites.iter().any(|site| !self.is_removed(site)))
         })
     }
 
@@ -221,17 +224,21 @@ impl Settings {
         fixed.with_further(self.timezones.iter().cloned())
     }
 
-    /// Returns the corrections of a site, or of `*`.
-    pub fn corrections(&self, site: &str) -> Corrections {
-        self.corrections.get(site).map(|corrections| corrections.parsed.clone()).unwrap_or_default()
+    /// Returns the corrections for a site, a list of sites, or `*`. Those for a list may have further sites, which its queries do not read.
+    pub fn corrections(&self, sites: &str) -> Corrections {
+        let mut corrected = listed_sites(sites).filter_map(|site| self.corrections.get(site));
+        let first = corrected.next();
+        let chosen = if corrected.next().is_some() { self.corrections.get(ALL_SITES) } else { first };
+        chosen.map(|corrections| corrections.parsed.clone()).unwrap_or_default()
     }
 
-    /// Returns the records of those that owners have made. Imports hide further events.
+    /// Returns the records of those that owners have made for exactly these sites. Imports hide further events.
     pub fn correction_records(
         &self,
-        site: &str,
+        sites: &str,
     ) -> impl Iterator<Item = (&v1::OwnerRecord, &v1::Correction)> {
-        let positions = self.corrections.get(site).into_iter().flat_map(|corrections| &corrections.records);
+        let corrected = listed_sites(sites).filter_map(|site| self.corrections.get(site));
+        let positions = corrected.flat_map(|corrections| &corrections.records);
         positions.map(|&position| &self.version.records[position]).filter_map(|record| {
             match &record.content {
                 Some(Content::Correction(correction)) => Some((record, correction)),

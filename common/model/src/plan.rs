@@ -23,7 +23,7 @@ use crate::data::schema::Schema;
 use crate::data::time::EventTime;
 use crate::query::derived::DerivedQuery;
 use crate::query::stories::goal::GoalQuery;
-use crate::query::stories::{fields, funnel};
+use crate::query::stories::{fields, funnel, sites};
 use crate::query::{Query, QueryError, with_site_calendar};
 use crate::usual::{self, Mode};
 use std::sync::Arc;
@@ -43,6 +43,8 @@ pub struct Plan {
 /// The stages of a plan, from the outermost one.
 #[derive(Debug, Default)]
 pub struct Stages {
+    /// True if each site is asked by itself, for its first rows.
+    pub per_site: bool,
     /// Comparison with the usual.
     pub usual: Option<Mode>,
     /// Numbers of a goal.
@@ -69,6 +71,7 @@ impl Plan {
         // Otherwise the parser refuses it below.
         if Query::is_within_limits(wire) {
             funnel::check(wire, schema)?;
+            stages.per_site = sites::has_limit_per_site(wire, schema)?;
             stages.usual = Mode::parse(&wire.versus)?;
             rest = usual::stand_in(&rest, schema)?.unwrap_or(rest);
             stages.goal = GoalQuery::parse(&rest, schema)?;
@@ -85,7 +88,12 @@ impl Plan {
 
     /// Returns true if the rows of the nodes are those of the answer.
     pub fn is_plain(&self) -> bool {
-        matches!(*self.stages, Stages { usual: None, goal: None, facts: None, .. })
+        matches!(*self.stages, Stages { per_site: false, usual: None, goal: None, facts: None, .. })
+    }
+
+    /// Returns the written query for some of its sites. It keeps its calendar.
+    pub fn for_sites(&self, sites: &str) -> v1::Query {
+        sites::narrowed(&self.wire, sites, &self.query.calendar)
     }
 
     /// Returns the plan for another time; `None` if its range may have moved, so that it needs a new one.

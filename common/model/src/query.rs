@@ -32,7 +32,7 @@ pub use urls::has_own_pages;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
 pub use wire::{kind_filter_name, parse_calendar, with_site_calendar};
 
-use crate::data::calendar::Calendar;
+use crate::data::calendar::{ALL_SITES, Calendar};
 use crate::data::events::list::ListDimension;
 use crate::data::frames::active;
 use crate::data::frames::dictionary::hash_text;
@@ -120,28 +120,32 @@ pub struct Query {
     pub lacks_shards: bool,
 }
 
-/// One site, or all of them.
+/// One site, several, or all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SiteSelection {
     /// The site of this name, in all its spellings.
     One(String),
+    /// The sites of this [list](crate::data::web::canonical::site_list).
+    Several(String),
     /// All sites.
     All,
 }
 
 impl SiteSelection {
-    /// Name in queries: the site, or `*`.
+    /// Name in queries: the site, the list, or `*`.
     pub fn name(&self) -> &str {
-        match self {
-            Self::One(site) => site,
-            Self::All => "*",
-        }
+        self.listed().unwrap_or(ALL_SITES)
     }
 
-    /// Returns the name of the site; `None` for all sites.
+    /// Returns the name of the site; `None` for several or all.
     pub fn only(&self) -> Option<&str> {
+        if let Self::One(site) = self { Some(site) } else { None }
+    }
+
+    /// Returns the site or the list; `None` for all sites. Frames, files and cursors select sites in this form.
+    pub fn listed(&self) -> Option<&str> {
         match self {
-            Self::One(site) => Some(site),
+            Self::One(sites) | Self::Several(sites) => Some(sites),
             Self::All => None,
         }
     }
@@ -402,7 +406,7 @@ impl Query {
     /// Returns whether all rows of a group are in one shard. If so, a shard can drop rows that are not among the first. Salted
     /// URLs (see [`hot_keys`](crate::data::blocks::hot_keys)) are an exception: shards list them, and keep their rows.
     pub fn has_shard_local_groups(&self) -> bool {
-        let one_site = self.site != SiteSelection::All || self.group_by.contains(&Field::Site);
+        let one_site = self.site.only().is_some() || self.group_by.contains(&Field::Site);
         one_site && self.group_by.contains(&Field::Url) && !self.has_spread_urls && !self.counts_readers()
     }
 

@@ -98,7 +98,11 @@ pub fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>,
     let has_groups = !query.group_by.is_empty();
     let measures = JudgedMeasures::new(query, schema);
     let need = match mode {
-        Mode::Weeks if query.versus == WHY && (has_groups || has_steps(query)) => "no groups and no steps",
+        Mode::Weeks
+            if query.versus == WHY && (has_steps(query) || has_groups && query.group_by != ["site"]) =>
+        {
+            "no steps, and no group but site"
+        }
         Mode::Sum if has_groups || !has_steps(query) || query.granularity == MINUTE_STEPS => {
             "steps of 5m or more, and no groups"
         }

@@ -10,13 +10,13 @@ import { Header } from "./frame/header";
 import { FilterChips } from "./frame/filter-chips";
 import { Ranges, Versus } from "./frame/ranges";
 import { ReportHead } from "./frame/report-head";
-import { SHORTCUTS, VIEW_TRAITS, applicableFilters } from "./frame/views";
+import { SHORTCUTS, VIEW_TRAITS, applicableFilters, isInLink, shownFilters } from "./frame/views";
 import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
 import { type Address, type Filters, isSite, toggleFilter } from "./state/address";
-import { type Navigate, useAddress, useAllSites, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
+import { type Navigate, useAddress, useSchema, useSiteFacts, useSites, useTheme } from "./state/hooks";
 import { focusFilters } from "./parts/focus";
 import { linkTo } from "./parts/link";
 import { hasMinutes, hidesMinutes } from "./queries/few-readers";
@@ -29,9 +29,11 @@ import { siteZone } from "./state/zone";
 import { LeaveOut } from "./frame/leave-out";
 import { knownSites, listRecords } from "./state/records";
 import { Installation, useInstallation, useIsOwner } from "./state/settings";
+import { hasSeveral, isList, shownSites, splitSites } from "./state/groups";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
 const SavedViews = lazy(async () => (await import("./frame/saved-views")).SavedViews);
+const Basis = lazy(async () => (await import("./frame/basis")).Basis);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);
 const UrlView = lazy(async () => (await import("./views/url")).UrlView);
@@ -58,11 +60,16 @@ export function App() {
   const [wanted, navigate] = useAddress();
   const link = useSharedLink();
   const address: Address = link
-    ? { ...wanted, site: link.site, view: VIEW_TRAITS[wanted.view].isShared ? wanted.view : "now" }
+    ? {
+        ...wanted,
+        site: splitSites(link.site).includes(wanted.site) ? wanted.site : link.site,
+        view: isInLink(wanted.view, link) ? wanted.view : "now",
+      }
     : wanted;
   const [theme, toggleTheme] = useTheme();
   const { sites, calendars, isComplete, isUnreachable, refusal: refusalOfSites, refresh } = useSites(address.site);
-  const described = useSchema();
+  const whole = useSchema();
+  const described = useMemo(() => (link && whole ? withoutGoalDimensions(whole) : whole), [whole, link]);
   const [streamed, setConnection] = useState<Connection>(CONNECTING);
   const [isHelping, setHelping] = useState(false);
   const [isFiltering, setFiltering] = useState(false);
@@ -71,17 +78,17 @@ export function App() {
   const known = useMemo(() => knownSites(sites ?? [], settings), [sites, settings]);
   const site = address.site || busiest || (sites?.length === 0 && known[0]) || "";
   const zone = useSiteFacts(
-    address.view === "sites" ? "*" : site,
+    shownSites({ ...address, site }),
     described,
     busiest && !address.site ? calendars : [],
     isSite(site) && sites?.includes(site) === false,
   );
   const kind = zone?.kind ?? "stories";
+  const ofView = address.view === "goals" ? whole : described;
   const schema = useMemo(
-    () => described && { ...described, lacksStories: kind !== "stories", lacksAuthors: kind === "plain" },
-    [described, kind],
+    () => ofView && { ...ofView, lacksStories: kind !== "stories", lacksAuthors: kind === "plain" },
+    [ofView, kind],
   );
-  const hasAll = useAllSites();
   const refusal = asksQueries(address, site) ? (zone?.refusal ?? refusalOfSites) : undefined;
   // The site has no events, so no query is opened. The list lacks sites that the token is not valid for as well.
   const isMissing = isSite(site) && sites?.includes(site) === false && zone !== undefined && zone.refusal === undefined;
@@ -98,7 +105,7 @@ export function App() {
   // The list of sites may have changed during an outage, so its end renews the list.
   useEffect(() => (streamed.state === "lost" ? refresh : undefined), [streamed.state]);
   useEffect(() => {
-    document.title = shownText(`${titleOf(address)}${site === "" || site === "*" ? "" : ` · ${site}`} · Tidemark`);
+    document.title = shownText(`${titleOf(address)}${site === "" || hasSeveral(site) ? "" : ` · ${site}`} · Tidemark`);
   }, [address.view, address.url, site]);
   // State for views without a stream.
   const polled: Connection = { state: isUnreachable ? "lost" : sites ? "connected" : "connecting" };
@@ -122,7 +129,6 @@ export function App() {
             address={address}
             site={site}
             sites={known}
-            hasAll={hasAll}
             navigate={navigate}
             theme={theme}
             onTheme={toggleTheme}
@@ -153,7 +159,7 @@ export function App() {
             {hasRange && isFiltering && schema && (
               <FilterForm
                 address={{ ...address, site }}
-                schema={schema}
+                schema={link ? withoutGoalDimensions(schema) : schema}
                 navigate={navigate}
                 onClose={() => setFiltering(false)}
               />
@@ -161,8 +167,10 @@ export function App() {
             {hasRange && isFiltering && !link && (
               <SavedViews
                 address={{ ...address, site }}
-                onChoose={(where) => {
-                  setFilters(where);
+                known={known}
+                onChoose={(view) => {
+                  focusFilters();
+                  navigate(view);
                   setFiltering(false);
                 }}
               />
@@ -189,6 +197,13 @@ export function App() {
           navigate={navigate}
           onConnection={setConnection}
         />
+        {link?.showsBasis && zone && hasRange && !problemOf(address) && !isWithheld(address) && (
+          <Basis
+            key={siteZone()}
+            range={address.range}
+            isNarrowed={site !== link.site || Object.keys(shownFilters(address)).length > 0}
+          />
+        )}
       </main>
       {isHelping && <Help onClose={() => setHelping(false)} />}
     </Installation.Provider>
@@ -205,6 +220,7 @@ function hasStream(address: Address, site: string, isEmpty: boolean): boolean {
   const { view, url } = address;
   if (view === "flow") return true;
   if (view === "compare" || view === "check" || view === "settings") return false;
+  if (view === "events" && isList(site)) return false;
   if (problemOf(address) || isWithheld(address)) return false;
   return !isEmpty && site !== "" && (view !== "url" || url !== "");
 }
@@ -251,9 +267,15 @@ function View(props: ViewOptions) {
   if (address.view === "dead") return <DeadLinksView {...options} />;
   if (address.view === "authors") return <AuthorsView {...options} />;
   if (address.view === "compare") return <CompareView key={address.site} site={address.site} />;
+  if (address.view === "events" && isList(address.site)) return <p class="panel">Choose one site to see its events.</p>;
   if (address.view === "events") return <EventsView {...options} />;
   if (address.url === "") return <ChooseUrl {...options} />;
   return <UrlView {...options} />;
+}
+
+/** A link with goals has these dimensions only for their conversions. */
+function withoutGoalDimensions(schema: Schema): Schema {
+  return { ...schema, dimensions: schema.dimensions.filter((name) => name !== "visit_story" && name !== "currency") };
 }
 
 function problemOf({ view, range }: Address): string | undefined {

@@ -1,6 +1,7 @@
 //! Owners of queries and subscriptions, and their shares of each budget.
 
 use std::sync::Arc;
+use tidemark_model::data::web::canonical::first_site;
 use tidemark_server::access::Caller;
 use tidemark_server::work::budget::{Owner, Share};
 
@@ -9,7 +10,7 @@ const ONE_LINK: Share = Share::sixteenths(6);
 const SUBSCRIBING_SITE: Share = Share::sixteenths(10);
 const SUBSCRIBING_LINK: Share = Share::sixteenths(5);
 
-/// Caller who asks about a site.
+/// Caller who asks about a site, or a list of sites.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     pub(super) site: Arc<str>,
@@ -25,19 +26,20 @@ impl Reader {
     }
 
     fn with_shares(site: &str, caller: &Caller, site_share: Share, link_share: Share) -> Self {
+        let payer = first_site(site);
         let owner = match caller {
-            Caller::Link(link) => Owner::links(&link.site).and(
+            Caller::Link(link) => Owner::links(first_site(&link.site)).and(
                 "link",
                 &format!("{} {:?} {}", link.site, link.filters, link.expires),
                 link_share,
             ),
-            Caller::Token(grant) => Owner::default().and("site", site, site_share).and(
+            Caller::Token(grant) => Owner::default().and("site", payer, site_share).and(
                 "token",
                 &grant.id.to_string(),
                 Share::TOKEN,
             ),
             Caller::Anyone | Caller::Member | Caller::Unauthenticated => {
-                Owner::default().and("site", site, site_share)
+                Owner::default().and("site", payer, site_share)
             }
         };
         Self { site: site.into(), is_link: matches!(caller, Caller::Link(_)), owner, caller: caller.clone() }
@@ -47,7 +49,7 @@ impl Reader {
     pub(crate) fn without_site(caller: &Caller) -> Self {
         match caller {
             Caller::Link(link) => Self::new(&link.site, caller),
-            Caller::Token(grant) => Self::new(&format!("of token {}", grant.id), caller),
+            Caller::Token(grant) => Self::new(&format!("token/{}", grant.id), caller),
             Caller::Anyone | Caller::Member | Caller::Unauthenticated => Self::new("", caller),
         }
     }

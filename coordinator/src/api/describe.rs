@@ -14,7 +14,7 @@ use tidemark_server::access::Caller;
 pub(crate) fn describe_for(schema: &Schema, caller: &Caller) -> v1::Description {
     let mut description = describe(schema);
     if let Some(scope) = LinkScope::for_caller(caller) {
-        scope.redact_description(&mut description, schema);
+        scope.redact_description(&mut description, caller, schema);
     }
     description
 }

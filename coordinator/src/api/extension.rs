@@ -3,7 +3,7 @@
 use crate::admission::{MemoryError, Reader};
 use crate::api::http::{AppState, MailedLink};
 use crate::cluster::fanout::Deadline;
-use crate::cluster::notes::{self, exchange_deliveries, exchange_goals};
+use crate::cluster::notes::{self, exchange_deliveries, goals_by_name};
 use crate::query::{AnswerError, RefreshCache};
 use axum::Router;
 use bytes::Bytes;
@@ -199,13 +199,12 @@ impl CoordinatorApi {
         })
     }
 
-    /// Returns the goals of a site. Checks no rights.
+    /// Returns the goals of a site, or those of a list of sites by name. Checks no rights.
     ///
     /// # Errors
     /// If no node answers.
-    pub fn goals(&self, site: &str) -> BoxFuture<'_, Result<Vec<v1::Goal>, ApiError>> {
-        let request = v1::GoalsRequest { site: site_name(site).into_owned(), ..v1::GoalsRequest::default() };
-        Box::pin(exchange_goals(&self.0.peers, request))
+    pub fn goals<'a>(&'a self, sites: &'a str) -> BoxFuture<'a, Result<Vec<v1::Goal>, ApiError>> {
+        Box::pin(goals_by_name(&self.0.peers, sites))
     }
 
     /// Returns the settings of owners; `None` until a node has read them.

@@ -5,9 +5,12 @@
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{NO_NODES, Peer};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
+use tidemark_model::data::web::canonical::{is_site_list, listed_sites, site_name};
 use tidemark_model::owner::{Role, keeps_role};
+use tidemark_model::query::stories::goal::{SiteGoals, by_name};
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::access::Access;
@@ -21,7 +24,9 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time after which no further node is asked.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Room for the largest number of the largest links.
-const MAX_LINKS_BYTES: usize = 16 << 20;
+const MAX_LINKS_BYTES: usize = 24 << 20;
+/// Sites whose goals a node reads at a time.
+const GOAL_CALLS: usize = 32;
 
 /// Applies the change of a request, if it has one, and returns all notes of its site.
 pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
@@ -39,6 +44,22 @@ pub(crate) async fn exchange_goals(
         NoteStoreClient::new(link).exchange_goals(request).await
     });
     Ok(reply.await?.goals)
+}
+
+/// Returns the goals of these sites.
+pub(crate) async fn list_goals(peers: &Peers, sites: Vec<&str>) -> Result<SiteGoals, ApiError> {
+    let mut listing = Vec::new();
+    for site in sites {
+        let request = v1::GoalsRequest { site: site.to_owned(), ..v1::GoalsRequest::default() };
+        listing.push(async move { Ok((request.site.clone(), exchange_goals(peers, request).await?)) });
+    }
+    stream::iter(listing).buffered(GOAL_CALLS).try_collect().await
+}
+
+/// Returns the goals of one site as they are, or those of a list [by name](by_name).
+pub(crate) async fn goals_by_name(peers: &Peers, sites: &str) -> Result<Vec<v1::Goal>, ApiError> {
+    let goals = list_goals(peers, listed_sites(&site_name(sites)).collect()).await?;
+    Ok(if is_site_list(sites) { by_name(&goals) } else { goals.into_values().flatten().collect() })
 }
 
 /// Stores the deliveries of an alert, if they are given, and returns the stored ones.
@@ -70,7 +91,7 @@ pub(crate) async fn exchange_links(
         }
         links => links?,
     };
-    // A link ends with its site, and with the right of the person or token that made it.
+    // A link ends with any of its sites, and with the right of the person or token that made it.
     let followed = peers
         .settings
         .wait_until_known()
@@ -78,7 +99,7 @@ pub(crate) async fn exchange_links(
         .ok_or_else(|| ApiError::of(Code::Unavailable, super::settings::UNKNOWN, Some(NODE_TIMEOUT)))?;
     let settings = &followed.settings;
     links.retain(|link| {
-        !settings.is_removed(&link.site)
+        !listed_sites(&link.site).any(|site| settings.is_removed(site))
             && keeps_role(&settings.version, &link.maker, Role::Editor, &link.site)
             && access.token_keeps_role(&link.maker, Role::Editor, &link.site)
     });

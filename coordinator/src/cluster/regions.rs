@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tidemark_model::cluster::placement::Replication;
 use tidemark_model::cluster::region::{RegionName, SiteBindings};
 use tidemark_model::data::blocks::sharding::ShardCount;
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_model::query::{QueryError, SiteSelection};
 use tidemark_proto::v1;
 use tidemark_server::net::link::Connect;
@@ -95,7 +96,10 @@ impl Regions {
 
     /// Returns the other regions that may be asked about these sites. Partials have hashes of visitors, so they count as events.
     pub(crate) fn reachable_for(&self, sites: &SiteSelection) -> Vec<RegionPeers> {
-        let is_bound = sites.only().map_or(!self.bindings.is_empty(), |site| self.bindings.is_bound(site));
+        let is_bound = match sites.listed() {
+            Some(sites) => listed_sites(sites).any(|site| self.bindings.is_bound(site)),
+            None => !self.bindings.is_empty(),
+        };
         if is_bound { Vec::new() } else { self.reachable() }
     }
 
@@ -105,14 +109,15 @@ impl Regions {
 
     /// Refuses a site that is bound to another region. Its answer would be empty here.
     pub(crate) fn check_site(&self, sites: &SiteSelection) -> Result<(), QueryError> {
-        let Some(site) = sites.only() else { return Ok(()) };
-        match self.bindings.region_of(site).map(RegionName::as_str) {
-            Some(region) if region != self.own.name => Err(QueryError::new(
-                "site",
-                format!("{site} is bound to region {region}: ask a coordinator there"),
-            )),
-            _ => Ok(()),
+        for site in sites.listed().into_iter().flat_map(listed_sites) {
+            if let Some(region) = self.bindings.region_of(site).map(RegionName::as_str)
+                && region != self.own.name
+            {
+                let message = format!("{site} is bound to region {region}: ask a coordinator there");
+                return Err(QueryError::new("site", message));
+            }
         }
+        Ok(())
     }
 
     /// Returns the receipts that differ from those of other regions.

@@ -9,6 +9,7 @@ use futures::stream::FuturesUnordered;
 use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::calendar::{ALL_SITES, SiteCalendars};
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_model::owner::Settings;
 use tidemark_model::owner::change::MAX_BYTES;
 use tidemark_proto::v1::{self, settings_store_client::SettingsStoreClient};
@@ -41,7 +42,7 @@ pub(crate) struct FollowedSettings {
 }
 
 impl FollowedSettings {
-    /// Returns a number that changes if the same events may give another answer about a site, or about `*`.
+    /// Returns a number that changes if the same events may give another answer about a site, a list of sites, or `*`.
     pub(crate) fn digest(&self, site: &str) -> u64 {
         let calendar = self.calendars.of(site);
         let removed = self
@@ -49,7 +50,7 @@ impl FollowedSettings {
             .removed()
             .iter()
             .map(String::as_str)
-            .filter(|&removed| removed == site || site == ALL_SITES);
+            .filter(|&removed| site == ALL_SITES || listed_sites(site).any(|site| site == removed));
         let start = self.settings.corrections(site).digest() ^ u64::from(self.is_known);
         removed
             .chain([calendar.timezone.name()])

@@ -156,9 +156,11 @@ fn content_id(link: &v1::SharedLink) -> String {
 
 fn new_grant(link: v1::SharedLink) -> LinkGrant {
     let filters = link_filters(&link);
-    let v1::SharedLink { site, origins, expires_ms, .. } = link;
+    let v1::SharedLink { site, origins, expires_ms, shows_goals, shows_basis, .. } = link;
     LinkGrant {
         site,
+        shows_goals,
+        shows_basis,
         filters,
         origins,
         expires: EventTime::from_unix_ms(expires_ms),

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tidemark_model::cluster::site_mask::SiteMask;
-use tidemark_model::data::web::canonical::site_spellings;
+use tidemark_model::data::web::canonical::{listed_sites, site_spellings};
 use tidemark_model::query::SiteSelection;
 use tidemark_proto::v1;
 use tokio::sync::Notify;
@@ -47,7 +47,9 @@ impl ChangeNotifier {
 
     /// Registers a listener for changes of these sites.
     pub(super) fn listen(&self, sites: &SiteSelection) -> Arc<ChangeListener> {
-        let mask = sites.only().map_or(SiteMask::ALL, |site| SiteMask::for_sites(&site_spellings(site)));
+        let spellings =
+            sites.listed().map(|sites| Vec::from_iter(listed_sites(sites).flat_map(site_spellings)));
+        let mask = spellings.map_or(SiteMask::ALL, |spellings| SiteMask::for_sites(&spellings));
         let listener = Arc::new(ChangeListener::default());
         let mut listeners = self.listeners.0.lock();
         listeners.retain(|(_, listener)| listener.strong_count() > 0);

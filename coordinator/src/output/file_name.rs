@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::text::is_mark;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_model::query::event_search::{EventField, EventSearch};
 use tidemark_model::query::{Predicate, Query, SiteSelection};
 use tidemark_proto::v1;
@@ -94,8 +95,15 @@ fn short(calendar: &Calendar, time: EventTime) -> String {
     }
 }
 
+/// The names of further sites would leave no room for the range.
+const MAX_NAMED_SITES: usize = 3;
+
 fn header(site: &str, parts: &[&str]) -> HeaderValue {
-    let site = if site == SiteSelection::All.name() { "all sites" } else { site };
+    let site = match listed_sites(site).count() {
+        1 if site == SiteSelection::All.name() => "all sites",
+        ..=MAX_NAMED_SITES => site,
+        count => &format!("{count} sites"),
+    };
     let name = |site: &str, is_unsafe: fn(char) -> bool| {
         let parts = std::iter::once(&site).chain(parts).map(|part| words(part, is_unsafe));
         let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();

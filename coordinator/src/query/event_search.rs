@@ -54,7 +54,7 @@ impl QueryService {
         let calendar = parse_calendar(&with_site_calendar(&query, &followed.calendars))?;
         let search = EventSearch::parse(request, &self.settings.schema, &calendar, self.clock.now())?;
         let permitted = match &search.site {
-            SiteSelection::One(site) => caller.may(Scope::Events, site),
+            SiteSelection::One(site) | SiteSelection::Several(site) => caller.may(Scope::Events, site),
             SiteSelection::All => caller.may_for_all_sites(Scope::Events),
         };
         permitted.inspect_err(|forbidden| self.access.refused(*forbidden))?;

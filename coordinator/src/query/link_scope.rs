@@ -2,9 +2,11 @@
 //!
 //! Invariant: names and facts are allow-lists, so a new one stays hidden until it is added here.
 
+mod goals;
 mod guesses;
 mod viewed;
 
+pub(crate) use goals::restrict_visitors;
 pub(crate) use viewed::LinkQuery;
 
 use super::AnswerError;
@@ -16,11 +18,13 @@ use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::{ACTIVE, PREVIOUS_URL, READING, Schema};
 use tidemark_model::data::time::Granularity;
 use tidemark_model::data::web::canonical;
+use tidemark_model::data::web::visits::VISIT_STORY;
 use tidemark_model::owner::import::IMPORTED_VIEWS;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::FactField;
+use tidemark_model::query::stories::goal::has_goal;
 use tidemark_model::query::{DEFAULT_LIMIT, Query, QueryError, split_ratio, split_statistic};
 use tidemark_model::usual::Mode;
 use tidemark_proto::v1::{self, Cause, value::Kind};
@@ -94,6 +98,11 @@ pub(crate) fn filters(caller: &Caller) -> &[v1::Filter] {
     if let Caller::Link(link) = caller { &link.filters } else { &[] }
 }
 
+/// Returns true for a link whose maker shares its conversions and revenue.
+pub(crate) fn shows_goals(caller: &Caller) -> bool {
+    matches!(caller, Caller::Link(link) if link.shows_goals)
+}
+
 /// Returns true if these filters can select a single reader.
 pub(crate) fn has_few_readers(filters: &[v1::Filter]) -> bool {
     filters.iter().any(|filter| OF_FEW_READERS.contains(&filter.dimension.as_str()))
@@ -108,21 +117,26 @@ pub(crate) fn to_key(filters: &[v1::Filter]) -> Vec<u8> {
 ///
 /// Call it before parsing: the parser's errors list the whole schema.
 pub(crate) fn restrict<'a>(
-    query: &'a v1::Query,
+    query: Cow<'a, v1::Query>,
     caller: &Caller,
     schema: &Schema,
 ) -> Result<Cow<'a, v1::Query>, AnswerError> {
-    let Some(scope) = LinkScope::for_caller(caller) else {
-        return Ok(Cow::Borrowed(query));
-    };
-    caller.may(Scope::Query, &canonical::site(&query.site).map_err(|_| Forbidden::Site)?)?;
+    let Some(scope) = LinkScope::for_caller(caller) else { return Ok(query) };
+    caller.may(Scope::Query, &canonical::site_list(&query.site).map_err(|_| Forbidden::Site)?)?;
+    // A cut list would not say that it is truncated, and the rules against guesses rely on that.
+    if query.limit_per_site > 0 {
+        return Err(QueryError::new("limitPerSite", "is not for shared links: leave it out").into());
+    }
+    if shows_goals(caller) && has_goal(&query, schema) {
+        return Ok(Cow::Owned(goals::restrict(query.into_owned(), filters(caller), schema)?));
+    }
     // The dashboard says if a range has imported days. Their pages may be private ones, so only the total is shown.
     let is_total =
         query.group_by.is_empty() && query.filters.is_empty() && Mode::parse(&query.versus)?.is_none();
     if is_total && matches!(&query.measures[..], [name] if is_imported_views(name, schema)) {
-        return Ok(Cow::Borrowed(query));
+        return Ok(query);
     }
-    let mut query = query.clone();
+    let mut query = query.into_owned();
     if query.measures.is_empty() {
         query.measures.extend(schema.measures().first().map(|default| default.name.clone()));
     }
@@ -153,7 +167,7 @@ pub(crate) fn check_steps(wire: &v1::Query, query: &Query) -> Result<(), QueryEr
     }
     fields.extend(filtered);
     match fields.iter().find(|name| OF_FEW_READERS.contains(name)) {
-        Some(name) if fields.contains(&"url") => Err(QueryError::new(
+        Some(name) if fields.contains(&"url") || fields.contains(&VISIT_STORY) => Err(QueryError::new(
             "granularity",
             format!(
                 "a shared link does not show url with {name} in steps under an hour: ask for hours, or leave one out"
@@ -226,13 +240,22 @@ impl LinkScope {
         }
     }
 
-    pub(crate) fn redact_description(self, description: &mut v1::Description, schema: &Schema) {
-        description.dimensions.retain(|name| self.shows_dimension(name));
+    pub(crate) fn redact_description(
+        self,
+        description: &mut v1::Description,
+        caller: &Caller,
+        schema: &Schema,
+    ) {
+        description
+            .dimensions
+            .retain(|name| self.shows_dimension(name) || shows_goal_field(name, caller, schema));
         description.measures.retain(|measure| {
             shows_measure(&measure.name, schema) || is_imported_views(&measure.name, schema)
         });
-        description.page_facts.retain(|name| self.shows_field(name, schema));
-        description.goal_measures.clear();
+        description
+            .page_facts
+            .retain(|name| self.shows_field(name, schema) || shows_goal_field(name, caller, schema));
+        description.goal_measures.retain(|_| shows_goals(caller));
     }
 
     /// Removes the facts about the cluster and about events outside the scope, and the hints, which are about goals.
@@ -264,10 +287,15 @@ impl LinkScope {
             week_start: facts.week_start,
             other_days: facts.other_days,
             why: facts.why,
+            goal: facts.goal,
             ..v1::Facts::default()
         });
         answer
     }
+}
+
+fn shows_goal_field(name: &str, caller: &Caller, schema: &Schema) -> bool {
+    shows_goals(caller) && goals::shows_field(name, schema)
 }
 
 /// Accepts a listed measure, a count of pages, a statistic like `load_ms.p95`, and a ratio like `engaged_ms/views`.

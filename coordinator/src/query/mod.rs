@@ -53,10 +53,11 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tidemark_model::data::calendar::{Calendar, SiteCalendars};
+use tidemark_model::data::calendar::{ALL_SITES, Calendar, SiteCalendars};
 use tidemark_model::data::frames::dictionary::mix;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{Clock, EventTime};
+use tidemark_model::data::web::canonical::first_site;
 use tidemark_model::plan::Plan;
 use tidemark_model::query::answer::size;
 use tidemark_model::query::{Field, Filter, Predicate};
@@ -209,7 +210,7 @@ impl QueryService {
     /// Counts scanned rows against the site's quota, if the job has permits. A live answer has none.
     fn charge(&self, job: &Job, query: &Query, collected: &CollectedPartials) {
         if job.has_permits() {
-            self.quotas.charge(query.site.name(), collected.rows_scanned(), self.clock.now());
+            self.quotas.charge(first_site(query.site.name()), collected.rows_scanned(), self.clock.now());
         }
     }
 
@@ -277,12 +278,18 @@ impl QueryService {
         merged?
     }
 
-    /// See [`link_scope::restrict`].
+    /// Returns a query as it counts for a caller: `*` stands for the caller's own sites, and a link adds [its filters](link_scope::restrict).
     pub(crate) fn restrict<'a>(
         &self,
         query: &'a v1::Query,
         caller: &Caller,
     ) -> Result<Cow<'a, v1::Query>, AnswerError> {
+        let mut query = Cow::Borrowed(query);
+        if query.site == ALL_SITES
+            && let Some(sites) = caller.own_sites()
+        {
+            query.to_mut().site = sites;
+        }
         let query = link_scope::restrict(query, caller, &self.settings.schema)?;
         if LinkScope::for_caller(caller).is_some() {
             link_scope::check_steps(&query, &self.parse(&query)?)?;
@@ -334,15 +341,15 @@ impl QueryService {
 
     /// Checks that the caller may query these sites and names. Every query passes here before it can share an answer.
     pub(crate) fn authorize(&self, query: &Query, caller: &Caller) -> Result<(), AnswerError> {
-        self.authorize_sites(query.site.only(), caller)?;
-        if !caller.sees_events(query.site.only()) {
+        self.authorize_sites(query.site.listed(), caller)?;
+        if !caller.sees_events(query.site.listed()) {
             let checked = self.field_access().check(query, &self.settings.schema);
             checked.inspect_err(|_| self.access.refused(Forbidden::Scope(Scope::Events)))?;
         }
         Ok(())
     }
 
-    /// Checks that the caller may query a site, or with `None` all sites.
+    /// Checks that the caller may query a site or a list, or with `None` all sites.
     pub(crate) fn authorize_sites(&self, site: Option<&str>, caller: &Caller) -> Result<(), Forbidden> {
         let result = match site {
             Some(site) => caller.may(Scope::Query, site),
@@ -387,7 +394,7 @@ impl QueryService {
 
     /// Starts a job with a permit for concurrent queries, and one of the site's quota.
     pub(crate) fn admit_for(&self, reader: &Reader) -> Result<Job, AnswerError> {
-        let quota_permit = self.quotas.admit(reader.site(), self.clock.now())?;
+        let quota_permit = self.quotas.admit(first_site(reader.site()), self.clock.now())?;
         Ok(self.resources.job(reader, Some(Box::new((self.permit(reader)?, quota_permit)))))
     }
 

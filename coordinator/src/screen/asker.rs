@@ -47,6 +47,8 @@ pub(crate) struct Asker {
     repeats: Option<Arc<Repeats>>,
     /// True if that shows no complete answer, so that a long wait cannot pass an old one off as current.
     is_loading: bool,
+    /// False for a query that has the scope of its link in another form.
+    is_scoped: bool,
 }
 
 struct Evaluation {
@@ -113,7 +115,7 @@ impl Asker {
             past_stamps: OnceLock::new(),
             turns: Mutex::default(),
         };
-        Self { evaluation: Arc::new(evaluation), repeats: None, is_loading: false }
+        Self { evaluation: Arc::new(evaluation), repeats: None, is_loading: false, is_scoped: true }
     }
 
     /// Returns an asker whose queries the nodes do not keep, for a value that is [reused](Self::reused).
@@ -122,7 +124,12 @@ impl Asker {
     }
 
     pub(super) fn repeating(&self, repeats: &Arc<Repeats>, is_loading: bool) -> Self {
-        Self { evaluation: Arc::clone(&self.evaluation), repeats: Some(Arc::clone(repeats)), is_loading }
+        Self { repeats: Some(Arc::clone(repeats)), is_loading, ..self.clone() }
+    }
+
+    /// Returns an asker that adds no filters of a link.
+    pub(super) fn unscoped(&self) -> Self {
+        Self { is_scoped: false, ..self.clone() }
     }
 
     pub(crate) fn service(&self) -> &QueryService {
@@ -138,7 +145,7 @@ impl Asker {
     }
 
     pub(crate) fn scope(&self) -> &[v1::Filter] {
-        &self.evaluation.scope
+        if self.is_scoped { &self.evaluation.scope } else { &[] }
     }
 
     pub(crate) fn now(&self) -> EventTime {
@@ -490,6 +497,7 @@ impl Asker {
     ) -> Result<Arc<T>, AnswerError> {
         let key = Key {
             owner: cache_owner(site, self.job().is_for_link()),
+            sites: site_key(site),
             range,
             scope: link_scope::to_key(self.scope()),
             settings: self.settings_digest(&site_key(site)),
@@ -524,12 +532,14 @@ fn result_name(query: &v1::Query, parsed: &Query) -> Vec<u8> {
 
 /// Shared links have a part of each cache to themselves, so that they do not displace the editors of their site.
 pub(super) fn cache_owner(site: &str, is_link: bool) -> String {
-    if is_link { format!("links of {}", site_key(site)) } else { site_key(site) }
+    let sites = site_key(site);
+    let payer = canonical::first_site(&sites);
+    if is_link { format!("links of {payer}") } else { payer.to_owned() }
 }
 
-/// Returns the same name for all spellings of a site, and `*` as it is.
-fn site_key(site: &str) -> String {
-    canonical::site(site).unwrap_or(site.into()).into_owned()
+/// Returns the same name for all spellings of a site or a list, and `*` as it is.
+fn site_key(sites: &str) -> String {
+    canonical::site_list(sites).unwrap_or_else(|_| sites.to_owned())
 }
 
 /// Never fails, because the type of a value is a part of its key.

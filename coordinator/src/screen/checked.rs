@@ -8,7 +8,7 @@ pub(crate) use live::LiveQuery;
 
 use super::facts::FEW_PAGES;
 use super::references::{self, Reference};
-use super::{Asker, ScreenService, add_gaps, goals, pages, past, revenue, usual};
+use super::{Asker, ScreenService, add_gaps, goals, pages, past, revenue, site_limit, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
 use crate::query::{AnswerError, QueryService, RefreshCache, has_long_range, request_bytes};
@@ -121,7 +121,11 @@ impl CheckedQuery {
         let Plan { wire, query, .. } = &self.plan;
         let is_short =
             query.site.only().is_some() && query.granularity == Granularity::All && query.limit <= FEW_PAGES;
-        if !is_short || past::range(query).is_some() || may_have_hints(wire, queries.schema()) {
+        if !is_short
+            || self.plan.stages.per_site
+            || past::range(query).is_some()
+            || may_have_hints(wire, queries.schema())
+        {
             return None;
         }
         let labels = Labels::split(wire, &query.site)?;
@@ -200,6 +204,8 @@ impl CheckedQuery {
     /// Resolves the references, and asks the layers.
     async fn compose(&self, asker: &Asker, sources: &[&v1::Answer]) -> Result<Held<v1::Answer>, AnswerError> {
         debug_assert_eq!(self.references.len(), sources.len());
+        // A conversion has no author or tag, so a link selects it by the story that gets its credit.
+        let asker = if self.plan.stages.goal.is_some() { &asker.unscoped() } else { asker };
         let mut query = Cow::Borrowed(self.wire());
         for (reference, source) in self.references.iter().zip(sources) {
             reference.resolve(query.to_mut(), source);
@@ -221,7 +227,7 @@ impl CheckedQuery {
         plan: &Plan,
         mut answer: Held<v1::Answer>,
     ) -> Result<Held<v1::Answer>, AnswerError> {
-        if self.link_scope.is_some() {
+        if self.link_scope.is_some() && plan.stages.goal.is_none() {
             answer = keep_viewed(asker, plan, answer).await?;
         }
         if !plan.wire.versus.is_empty() {
@@ -249,7 +255,7 @@ impl CheckedQuery {
 
 /// Boxed, so that direct queries need no space for the layers.
 fn ask_layers<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
-    Box::pin(usual::answer(asker, plan))
+    Box::pin(site_limit::answer(asker, plan))
 }
 
 /// See [`LinkQuery::keep_viewed`].

@@ -1,15 +1,16 @@
 //! Screens: the queries of one request, in the whole query language. A single query is a screen of one.
 //!
 //! ```text
-//! once, live --> checked --> usual --> goals --> revenue --> pages --> asker --> nodes
-//!                   '--> references     '--> funnel            |--> facts  '--> past
-//!                                                              '--> corrections --> agreement
+//! once, live --> checked --> site_limit --> usual --> goals --> revenue --> pages --> asker --> nodes
+//!                   '--> references                    '--> funnel            |--> facts  '--> past
+//!                                                                             '--> corrections --> agreement
 //! ```
 //!
 //! Each layer passes on the queries that do not concern it, and may ask the next one many times.
 
 mod agreement;
 mod asker;
+mod basis;
 mod checked;
 mod corrections;
 mod facts;
@@ -22,6 +23,8 @@ mod past;
 mod references;
 mod repeats;
 mod revenue;
+mod site_limit;
+mod sites;
 mod stamps;
 mod usual;
 

@@ -46,6 +46,7 @@ pub(super) fn range(query: &Query) -> Option<(EventTime, EventTime)> {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub(super) owner: String,
+    pub(super) sites: String,
     pub(super) range: (EventTime, EventTime),
     /// Encoded filter of a link.
     pub(super) scope: Vec<u8>,
@@ -106,6 +107,7 @@ mod tests {
     fn key(site: &str, name: u8) -> Key {
         Key {
             owner: site.to_owned(),
+            sites: site.to_owned(),
             range: (EventTime::EPOCH, EventTime::MAX),
             scope: Vec::new(),
             kind: TypeId::of::<()>(),

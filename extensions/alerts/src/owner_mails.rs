@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tidemark_coordinator::CoordinatorApi;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::join_sites;
 use tidemark_model::owner::view::for_author;
-use tidemark_model::owner::{Content, alert_name, only_site};
+use tidemark_model::owner::{Content, alert_name};
 use tidemark_proto::v1;
 use tokio::sync::OnceCell;
 use tokio::time::sleep;
@@ -47,7 +48,7 @@ impl MailServer {
         let to = to.iter().filter(|address| mailbox(address).is_some()).cloned().collect();
         AlertConfig {
             name: alert_name(record),
-            site: only_site(record).to_owned(),
+            site: join_sites(&record.sites),
             watch: Vec::new(),
             destinations: vec![Destination::Email(self.to(to))],
             quiet: None,

@@ -45,6 +45,7 @@ pub(crate) fn more_views_to(page: &str) -> v1::Why {
         difference: 400.0,
     };
     v1::Why {
+        site: String::new(),
         measure: "views".to_owned(),
         kind: "culprit".to_owned(),
         text: format!("400 more views than usual, all of them to “{page}”"),

@@ -15,7 +15,7 @@ use jiff::tz::TimeZone;
 use serde_json::Value;
 use std::time::Duration;
 use tidemark_coordinator::{ApiError, CoordinatorApi, Extension, ExtensionError, Pairs, set_once};
-use tidemark_model::data::web::canonical::site_name;
+use tidemark_model::data::web::canonical::{is_site_list, site_name};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Requirement};
@@ -215,6 +215,8 @@ fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<(Request, 
     }
     if site.is_empty() || site == "*" {
         return Err(ApiError::invalid_field("site", "is missing: give one site"));
+    } else if is_site_list(&site) {
+        return Err(ApiError::invalid_field("site", "is a list: give one site"));
     }
     let day = |field: &str, text: String| -> Result<Option<Date>, ApiError> {
         let invalid =

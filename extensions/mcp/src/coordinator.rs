@@ -49,9 +49,9 @@ impl CoordinatorClient {
         Self { credential, caller, ..self.clone() }
     }
 
-    /// Checks that the caller may see the numbers of a site. Any other text, such as `*`, needs the right for all sites.
+    /// Checks that the caller may see the numbers of a site, or of a list of sites. Any other text, such as `*`, needs the right for all sites.
     pub(crate) fn may_query(&self, site: &str) -> Result<(), Forbidden> {
-        match canonical::site(site) {
+        match canonical::site_list(site) {
             Ok(site) => self.caller.may(Scope::Query, &site),
             Err(_) => self.caller.may_for_all_sites(Scope::Query),
         }
@@ -60,7 +60,7 @@ impl CoordinatorClient {
     /// Checks the right to names outside the schema. Only the coordinator knows which of them need the scope `events`, so all do if it has
     /// restarted without tokens.
     pub(crate) async fn may_read_beyond_schema(&self, site: &str) -> Result<(), ToolError> {
-        let sees_events = self.caller.sees_events(canonical::site(site).ok().as_deref());
+        let sees_events = self.caller.sees_events(canonical::site_list(site).ok().as_deref());
         if sees_events || self.for_caller(Caller::Anyone, None).requires_tokens().await? {
             return Ok(());
         }

@@ -21,10 +21,10 @@ use tidemark_model::data::time::{Clock, EventTime};
 use tidemark_model::owner::person_name;
 use tidemark_server::access::Access;
 use tidemark_server::access::Requirement;
-use tidemark_server::access::caller::{Grant, Sites};
+use tidemark_server::access::caller::Grant;
 use tidemark_server::access::keyring::TokenRejection;
 use tidemark_server::access::sessions::{SessionRejection, Sessions};
-use tidemark_server::access::token::{Scope, TokenId};
+use tidemark_server::access::token::TokenId;
 use tokio_util::sync::CancellationToken;
 
 /// Time that streams outlast the last request that the proxy has let through.
@@ -68,13 +68,6 @@ enum Rights {
 }
 
 impl Person {
-    pub(crate) fn sees_all_sites(&self) -> bool {
-        match &self.rights {
-            Rights::Token(grant) => grant.sites == Sites::All && grant.scopes.contains(&Scope::Query),
-            Rights::Groups(_, rights) => rights.numbers == Sites::All,
-        }
-    }
-
     fn into_grant(self, requirement: Requirement) -> Option<Grant> {
         let ended = self.ended;
         Some(match self.rights {

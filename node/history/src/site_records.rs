@@ -9,7 +9,7 @@ use crate::store::{Store, StoreError};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 use std::collections::{BTreeSet, HashMap};
-use tidemark_model::data::web::canonical::site_spellings;
+use tidemark_model::data::web::canonical::{lists_site, site_spellings};
 use tidemark_proto::v1::{Goal, Note, SharedLink};
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -191,7 +191,7 @@ pub async fn delete<R: SiteRecord>(store: &Store, site: &str, record: &R) -> Res
 /// See [`StoreError`].
 pub async fn delete_all<R: SiteRecord>(store: &Store, site: &str) -> Result<(), StoreError> {
     for record in read::<R>(store, site, &[]).await? {
-        if R::HAS_SITE_FOLDERS || record.site() == site {
+        if R::HAS_SITE_FOLDERS || lists_site(record.site(), site) {
             delete(store, site, &record).await?;
         }
     }

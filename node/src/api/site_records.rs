@@ -8,6 +8,7 @@ use tidemark_history::site_records::{self, SiteRecord};
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;
@@ -199,7 +200,8 @@ impl<R: RecordRules> CachedFolder<R> {
             }
             return Ok(());
         }
-        let in_site = self.current(record.site(), now).count();
+        let in_site =
+            listed_sites(record.site()).map(|site| self.current(site, now).count()).max().unwrap_or(0);
         for (owner, count, max) in
             [("site", in_site, R::MAX_PER_SITE), ("cluster", self.records.len(), MAX_PER_FOLDER)]
         {
@@ -229,8 +231,11 @@ impl<R: RecordRules> CachedFolder<R> {
     }
 }
 
-fn belongs_to<R: SiteRecord>(record: &R, site: &str) -> bool {
-    R::HAS_SITE_FOLDERS || site.is_empty() || record.site() == site
+/// The link of a group belongs to each of its sites.
+fn belongs_to<R: SiteRecord>(record: &R, sites: &str) -> bool {
+    R::HAS_SITE_FOLDERS
+        || sites.is_empty()
+        || listed_sites(record.site()).any(|own| listed_sites(sites).any(|site| site == own))
 }
 
 fn unavailable(error: StoreError) -> Status {

@@ -29,6 +29,8 @@ pub(crate) struct FlowMeter {
     last_poll_ms: AtomicI64,
     verifies: AtomicBool,
     newest_verified: AtomicU32,
+    verified_from: AtomicU32,
+    unverified_bucket: AtomicU32,
     destination_series: Registered<DestinationSeries>,
     destinations: Mutex<Vec<Arc<DestinationMeter>>>,
 }
@@ -50,6 +52,8 @@ impl FlowMeter {
             last_poll_ms: AtomicI64::new(i64::MAX),
             verifies: AtomicBool::new(false),
             newest_verified: AtomicU32::new(0),
+            verified_from: AtomicU32::new(0),
+            unverified_bucket: AtomicU32::new(0),
             destination_series,
             destinations: Mutex::default(),
         }
@@ -140,6 +144,12 @@ impl FlowMeter {
         self.newest_verified.fetch_max(seconds(bucket.end()), Ordering::Relaxed);
     }
 
+    /// Sets the time from which all commits are verified, up to the oldest bucket that waits.
+    pub(crate) fn verified_range(&self, from: EventTime, waiting: Option<BucketStart>) {
+        self.verified_from.store(seconds(from).max(1), Ordering::Relaxed);
+        self.unverified_bucket.store(waiting.map_or(0, BucketStart::as_unix_seconds), Ordering::Relaxed);
+    }
+
     /// Sets the time since which the oldest unverified commit waits.
     pub(crate) fn unverified_since(&self, since: Option<EventTime>) {
         self.series.unverified_since_timestamp_seconds.set(since.map_or(0, seconds));
@@ -170,6 +180,9 @@ impl FlowMeter {
         let (committed_buckets, newest_committed_s) = committed_buckets(committed, self.last_poll());
         let refuses = journal.usage().accepting.err();
         let due_since = self.due.lock().values().min().copied();
+        let unflushed = self.due.lock().keys().next().map(|bucket| bucket.as_unix_seconds());
+        let unverified =
+            [self.unverified_bucket.load(Ordering::Relaxed)].into_iter().filter(|&start| start > 0);
         v1::NodeFlow {
             received_events: self.series.ingest_events_received.since_start(),
             counted_events: self.series.ingest_events_counted.since_start(),
@@ -186,6 +199,8 @@ impl FlowMeter {
             verified_buckets: self.series.verified_buckets.since_start(),
             differing_buckets: self.series.verify_differing_buckets.since_start(),
             newest_verified_s: self.newest_verified.load(Ordering::Relaxed),
+            verified_from_s: self.verified_from.load(Ordering::Relaxed),
+            unverified_bucket_s: unverified.chain(unflushed).min().unwrap_or_default(),
             oldest_unverified_s: u32::try_from(self.series.unverified_since_timestamp_seconds.get())
                 .unwrap_or_default(),
             oldest_unmerged_s: u32::try_from(self.series.merge_due_since_timestamp_seconds.get())

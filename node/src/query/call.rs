@@ -144,7 +144,7 @@ impl QueryExecutor {
             return Watermark::default();
         };
         let has_one_site = queries.iter().all(|other| other.query.site == first.query.site);
-        let site = first.query.site.only().filter(|_| has_one_site);
+        let site = first.query.site.listed().filter(|_| has_one_site);
         // If a shard does not respond, the queries find that out themselves, and answer for the others.
         self.watermark(call, snapshot, &first.shards, site, earliest_time(queries)).await.unwrap_or_default()
     }
@@ -221,7 +221,7 @@ impl QueryExecutor {
         let files = self.select_files(&ctx, &ShardFilter::default()).await;
         let parts = files.cold.iter().map(|file| &file.segment);
         let footers = join_all(parts.map(|part| self.history.reader.cold_footer(part))).await;
-        let events = footers.iter().flatten().map(|footer| footer.count_events(ctx.query.site.only()));
+        let events = footers.iter().flatten().map(|footer| footer.count_events(ctx.query.site.listed()));
         events.fold(0, u64::saturating_add) >= RANKED_FROM_EVENTS
     }
 

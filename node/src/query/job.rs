@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use tidemark_history::reader::ReadBudget;
 use tidemark_model::data::allowance::{Allowance, Limiter, MemoryMeter, Stopped};
+use tidemark_model::data::web::canonical::first_site;
 use tidemark_server::log_throttle::LogThrottle;
 use tidemark_server::work::budget::{Budget, OverBudget, Owner, Reservation};
 use tidemark_server::work::lanes::{FairPool, Lane};
@@ -35,7 +36,7 @@ pub(crate) struct JobOwner {
 
 impl JobOwner {
     pub(crate) fn new(site: Option<&str>, is_link: bool) -> Self {
-        let site = site.unwrap_or(ALL_SITES);
+        let site = site.map_or(ALL_SITES, first_site);
         if is_link {
             Self { name: format!("links of {site}"), shares: Owner::links(site) }
         } else {

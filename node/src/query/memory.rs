@@ -227,7 +227,7 @@ pub(super) fn table_frames(
     ctx: &QueryContext,
 ) -> impl Iterator<Item = Arc<Frame>> {
     let frames = starts.iter().filter_map(move |start| {
-        Some(ctx.tables_of(*start)?.rows_of(filter.in_memory.get(start)?, ctx.query.site.only(), shards))
+        Some(ctx.tables_of(*start)?.rows_of(filter.in_memory.get(start)?, ctx.query.site.listed(), shards))
     });
     frames.flatten()
 }

@@ -247,7 +247,7 @@ impl QueryExecutor {
         for (file, footer) in files.cold.iter().zip(footers) {
             let suffices = footer.is_ok_and(|footer| {
                 let stored = footer.schema();
-                footer.count_events(query.site.only()) == 0
+                footer.count_events(query.site.listed()) == 0
                     || (unrecorded.check(stored, &file.days)
                         && stored
                             .names_without_column(dimensions.iter().copied(), query.definitions())
@@ -280,7 +280,7 @@ impl QueryExecutor {
             return rows_of_all_sites;
         }
         // Other sites may have most of these rows. The footers tell.
-        let site = query.site.only();
+        let site = query.site.listed();
         let reader = &self.history.reader;
         let rows = join_all(segments.iter().map(|file| reader.count_rows(file, site)));
         let footers = join_all(cold.iter().map(|file| reader.cold_footer(file)));

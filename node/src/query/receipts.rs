@@ -18,7 +18,7 @@ use tidemark_history::reader::{ReadError, Reader, ScanRequest, ShardFilter};
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::data::web::canonical::{is_same_site, site_name};
+use tidemark_model::data::web::canonical::{lists_site, site_name};
 use tidemark_model::query::Query;
 use tidemark_proto::v1;
 
@@ -188,7 +188,7 @@ fn all_of(shards: &[ShardReader]) -> ShardFilter {
 }
 
 fn is_asked(site: Option<&str>, name: &str) -> bool {
-    site.is_none_or(|site| is_same_site(site, &site_name(name)))
+    site.is_none_or(|site| lists_site(site, name))
 }
 
 fn add(receipts: &mut Receipts, frame: &Frame, asked: Option<&str>, from: BucketStart, to: BucketStart) {

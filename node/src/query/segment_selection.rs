@@ -10,7 +10,7 @@ use day_fit::{DayFit, OtherDays, day_fit};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tidemark_history::catalog::part::{SiteHash, is_part, time_range};
+use tidemark_history::catalog::part::{SiteHashes, is_part, time_range};
 use tidemark_history::catalog::{DayForm, DayHistory, History};
 use tidemark_history::day::DayStart;
 use tidemark_history::format::table::is_table;
@@ -143,7 +143,7 @@ fn days_of(history: &History, (from, to): (EventTime, EventTime)) -> impl Iterat
     history.all_days().filter(move |day| first <= day.start() && day.start().time() < to)
 }
 
-/// Returns false if a commit has no events of the site. Without a name, all sites count.
+/// Returns false if a commit has no events of the site, or of any site of a list. Without a name, all sites count.
 pub(super) fn may_have_site(site: Option<&str>, commit: &v1::Commit) -> bool {
     site.is_none_or(|site| commit.sites.is_empty() || has_site(&commit.sites, site))
 }
@@ -157,7 +157,7 @@ pub(crate) fn select_segments(
     filter: &ShardFilter,
 ) -> SelectedSegments {
     let mut selected = SelectedSegments::default();
-    let site = query.site.only().map(SiteHash::new);
+    let sites = SiteHashes::new(query.site.listed());
     let mut cold_positions: BTreeMap<&str, usize> = BTreeMap::new();
     let ranges: Vec<(EventTime, EventTime)> = ranges_of(query)
         .map(|(from, to)| (from.max(span.start), to.min(span.end)))
@@ -182,7 +182,7 @@ pub(crate) fn select_segments(
             _ => None,
         };
         if let Some(cold) = cold {
-            for segment in cold.iter().filter(|segment| site.is_none_or(|site| site.may_be_in(segment))) {
+            for segment in cold.iter().filter(|segment| sites.may_be_in(segment)) {
                 let times = time_range(segment);
                 if ranges.iter().any(|&(from, to)| overlap(&(from..to), &times)) {
                     let position = *cold_positions.entry(&segment.path).or_insert_with(|| {
@@ -330,11 +330,12 @@ impl SelectedSegments {
                 let message = commit.message();
                 let shards: Vec<ShardId> =
                     commit.shards().filter(|&shard| filter.shards.contains(shard)).collect();
-                if may_have_site(query.site.only(), message)
+                if may_have_site(query.site.listed(), message)
                     && !shards.is_empty()
                     && !is_in_memory(bucket, Some(&shards), filter)
                 {
-                    self.segments.extend(commit.queried_for(query.site.only()).map(selected));
+                    self.segments
+                        .extend(commit.queried_for_each(query.site.listed()).into_iter().map(selected));
                 }
             }
         }
@@ -389,7 +390,7 @@ fn scan_request(query: &Query, from: BucketStart, to: BucketStart) -> ScanReques
     });
     let url_prefix = of_urls().find_map(|filter| filter.predicate.common_prefix()).map(str::to_owned);
     ScanRequest {
-        site: query.site.only().map(str::to_owned),
+        site: query.site.listed().map(str::to_owned),
         urls,
         url_prefix,
         from,

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::time::Duration;
-use tidemark_history::catalog::part::{SiteHash, time_range};
+use tidemark_history::catalog::part::{SiteHashes, time_range};
 use tidemark_history::catalog::{DayForm, DayHistory};
 use tidemark_history::day::DayStart;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
@@ -99,17 +99,14 @@ pub(super) fn replaced_spans(then: Option<&DayHistory>, now: &DayHistory, site: 
         matches!(day.form(), DayForm::Compacted { .. }) && day.expired_buckets().next().is_none()
     };
     let Some(then) = then.filter(|then| is_compacted(then) && is_compacted(now)) else { return vec![all] };
-    let site = site.map(SiteHash::new);
+    let sites = SiteHashes::new(site);
     let mut spans = Vec::new();
     for (old, new) in
         [DayForm::five_minutes, DayForm::cold_tables].map(|files| (files(then.form()), files(now.form())))
     {
         // A large day has thousands of files, and the merge changes those at the end.
         let same = old.iter().zip(new).take_while(|(old, new)| old.path == new.path).count();
-        let others = old[same..]
-            .iter()
-            .chain(&new[same..])
-            .filter(|file| site.is_none_or(|site| site.may_be_in(file)));
+        let others = old[same..].iter().chain(&new[same..]).filter(|file| sites.may_be_in(file));
         spans.extend(others.map(time_range).map(|times| times.start.max(all.start)..times.end.min(all.end)));
     }
     let merged =

@@ -7,7 +7,7 @@ use tidemark_history::regions::bindings;
 use tidemark_model::cluster::binding_log::BindingLog;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::web::canonical::is_same_site;
+use tidemark_model::data::web::canonical::{is_same_site, lists_site};
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::time::sleep;
 
@@ -107,7 +107,7 @@ impl Exchange {
         };
         let mut gaps = Vec::new();
         for withheld in log.withheld(own, &self.bindings) {
-            let is_asked = site.is_none_or(|site| is_same_site(&withheld.site, site))
+            let is_asked = site.is_none_or(|site| lists_site(site, &withheld.site))
                 && ranges.iter().any(|range| range.0 < withheld.until);
             if is_asked && self.other(withheld.region.as_str()).is_some() {
                 gaps.push(format!(

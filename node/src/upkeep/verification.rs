@@ -63,8 +63,10 @@ impl CommitVerifier {
             // Only current commits: the set does not grow beyond their number.
             let mut done: BTreeSet<Key> = BTreeSet::new();
             let mut backlog = Backlog::default();
+            let mut range = None;
             loop {
                 let pause = self.step(&mut done, &mut backlog).await;
+                self.report_range(&done, &mut range);
                 tokio::time::sleep(pause).await;
             }
         };
@@ -96,7 +98,7 @@ impl CommitVerifier {
     fn unverified(&self, done: &mut BTreeSet<Key>) -> Vec<Arc<CommitRecord>> {
         let committed = self.history.committed();
         let Some(history) = committed.history() else { return Vec::new() };
-        let mine = |commit: &&Arc<CommitRecord>| commit.message().writer == self.id.as_str();
+        let mine = |commit: &&Arc<CommitRecord>| self.is_writer(commit);
         let commits =
             history.all_days().filter(|day| !day.has_old_files()).flat_map(|day| day.commits()).filter(mine);
         let commits: Vec<Arc<CommitRecord>> = commits.cloned().collect();
@@ -105,6 +107,29 @@ impl CommitVerifier {
         let newest = self.clock.now().minus(VERIFY_AFTER);
         let waits = |commit: &Arc<CommitRecord>| !done.contains(&key(commit)) && made_at(commit) <= newest;
         commits.into_iter().filter(waits).collect()
+    }
+
+    fn report_range(&self, done: &BTreeSet<Key>, range: &mut Option<VerifiedRange>) {
+        let committed = self.history.committed();
+        let Some(history) = committed.history() else { return };
+        let commits = || history.all_days().flat_map(|day| day.commits());
+        let range = range.get_or_insert_with(|| {
+            // Nothing tells if an earlier run, or a node that has left, has verified these.
+            let merged =
+                history.all_days().filter(|day| day.replacement().is_some()).map(|day| day.replaced_until());
+            let foreign =
+                commits().filter(|commit| !self.is_writer(commit)).map(|commit| commit.bucket().end());
+            VerifiedRange {
+                from: merged.chain(foreign).max().unwrap_or(EventTime::EPOCH),
+                waiting: BTreeSet::new(),
+            }
+        });
+        range.update(commits().filter(|commit| self.is_writer(commit)).map(|commit| key(commit)), done);
+        self.meter.flow().verified_range(range.from, range.waiting.first().map(|&(bucket, _)| bucket));
+    }
+
+    fn is_writer(&self, commit: &CommitRecord) -> bool {
+        commit.message().writer == self.id.as_str()
     }
 
     fn verifier(&self) -> Option<Verifier> {
@@ -161,6 +186,22 @@ impl Backlog {
     }
 }
 
+/// Time in which this run has verified each commit of the node. It ends with the first one that waits.
+struct VerifiedRange {
+    from: EventTime,
+    waiting: BTreeSet<Key>,
+}
+
+impl VerifiedRange {
+    fn update(&mut self, commits: impl Iterator<Item = Key>, done: &BTreeSet<Key>) {
+        let waiting: BTreeSet<Key> = commits.filter(|key| !done.contains(key)).collect();
+        // The merge has taken these away before their turn.
+        let skipped = self.waiting.difference(&waiting).filter(|key| !done.contains(key));
+        self.from = skipped.map(|(bucket, _)| bucket.end()).fold(self.from, EventTime::max);
+        self.waiting = waiting;
+    }
+}
+
 /// Returns the pause while commits wait. It depends on the work alone: any fixed pause is too long from some rate of commits on.
 fn pause_in_backlog(took: Duration, longest_wait: Duration) -> Duration {
     SHORTEST_PAUSE.max(if longest_wait > HURRY_AFTER { took } else { took * PAUSE_FACTOR })
@@ -197,6 +238,18 @@ mod tests {
             [first, second, None, second].map(|oldest| backlog.update(oldest)),
             [first, first, None, second]
         );
+    }
+
+    #[test]
+    fn the_verified_range_begins_after_a_commit_that_was_merged_before_its_turn() {
+        let [first, second, third] =
+            [1, 2, 3].map(|at| (BucketStart::from_unix_seconds(300 * at).unwrap(), 1));
+        let mut range = VerifiedRange { from: EventTime::EPOCH, waiting: BTreeSet::new() };
+        range.update([first, second, third].into_iter(), &BTreeSet::new());
+        range.update([second, third].into_iter(), &[first].into());
+        assert_eq!(range.from, EventTime::EPOCH);
+        range.update([third].into_iter(), &BTreeSet::new());
+        assert_eq!((range.from, range.waiting), (second.0.end(), [third].into()));
     }
 
     #[test]

@@ -49,17 +49,23 @@ impl Cluster {
     }
 
     /// Replaces all records, and waits until the coordinator follows them.
-    pub async fn set_records(&self, site: &str, contents: Vec<Content>) {
+    pub async fn set_records(&self, sites: &str, contents: Vec<Content>) {
+        self.set_records_of_sites(contents.into_iter().map(|content| (sites, content)).collect()).await;
+    }
+
+    /// Does the same with a site, or a list of sites, for each record.
+    pub async fn set_records_of_sites(&self, contents: Vec<(&str, Content)>) {
         self.until_history_is_read().await;
         let number = settings::read(&self.history()).await.unwrap().version.number + 1;
         let record = |id: usize, site: &str, content| v1::OwnerRecord {
             id: id.to_string(),
-            sites: vec![site.to_owned()],
+            sites: site.split(' ').map(str::to_owned).collect(),
             content: Some(content),
             ..v1::OwnerRecord::default()
         };
-        let mut records =
-            Vec::from_iter(contents.into_iter().enumerate().map(|(id, content)| record(id, site, content)));
+        let mut records = Vec::from_iter(
+            contents.into_iter().enumerate().map(|(id, (site, content))| record(id, site, content)),
+        );
         let marker = format!("version-{number}.example");
         records.push(record(records.len(), &marker, Content::Site(v1::AddedSite::default())));
         let version = v1::OwnerSettings { number, attempt: number, records };

@@ -145,8 +145,9 @@ fn request(server: &str, method: Method, path: &str, token: Option<&str>) -> Req
     }
 }
 
-/// Sites that the requests name: the other one in two spellings, a similar one, all, none, and the own one.
-const SITES: [&str; 6] = [THEIRS, "WWW.theirs.example", "their.example", "*", "", OURS];
+/// Sites that the requests name: the other one in two spellings, a similar one, all, none, the own one, and both.
+const SITES: [&str; 7] = [THEIRS, "WWW.theirs.example", "their.example", "*", "", OURS, BOTH];
+const BOTH: &str = "ours.example theirs.example";
 
 /// Asserts that a reply has nothing of the other site. It may repeat a name that the request had.
 fn assert_apart(route: &str, site: &str, reply: &str) {
@@ -168,7 +169,7 @@ async fn no_http_route_shows_or_changes_another_site() {
             let replies = join_all(SITES.map(|site| operation.send(site, Some(&tenants.our_token)))).await;
             for (site, (status, reply)) in SITES.into_iter().zip(replies) {
                 assert_apart(&name, site, &reply);
-                if site.contains(THEIRS) && operation.has_site() && !operation.is_open() {
+                if site.contains(THEIRS) && site != BOTH && operation.has_site() && !operation.is_open() {
                     assert!(
                         status == 403 || reply.contains("site_not_allowed"),
                         "{name} for {site}: {status} {reply}"

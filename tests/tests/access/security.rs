@@ -345,7 +345,8 @@ async fn a_token_for_one_site_neither_counts_nor_sees_another() {
     let not_there = of("nowhere.example").await;
     assert_eq!(there.0, 403);
     assert_eq!(there, not_there);
-    assert_eq!(of("*").await.0, 403);
+    assert_eq!(of(&format!("{OURS} {THEIRS}")).await, there);
+    assert_eq!(of("*").await.1["rows"], of(OURS).await.1["rows"], "all sites are those of the token");
     let (status, body) = world.get(&format!("/v1/watch?site={THEIRS}"), "query").await;
     assert_eq!(status, 403, "{body}");
     let mut analytics = AnalyticsClient::new(world.coordinator("query").await);

@@ -3,6 +3,7 @@
 
 mod any_view;
 mod only_views;
+mod options;
 mod stories;
 
 use super::tenants::until;

@@ -2,6 +2,7 @@
 
 mod conversions;
 mod goals;
+pub(crate) mod groups;
 mod large_values;
 pub(crate) mod newsroom;
 pub(crate) mod notes;

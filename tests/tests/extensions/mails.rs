@@ -172,7 +172,15 @@ async fn each_author_gets_only_their_own_numbers_of_a_saved_view() {
         let dimensions = json!({ "author": author, "section": section });
         events.extend(vec![json!({ "site": SITE, "url": url, "dimensions": dimensions }); views]);
     }
-    assert_eq!(cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], 16);
+    for (site, url) in [("other.example", "/ferry"), ("stranger.example", "/secret")] {
+        events.extend([
+            json!({ "site": site, "url": url }),
+            json!({ "site": site, "url": "/thanks", "kind": "paid" }),
+        ]);
+    }
+    assert_eq!(cluster.http.post("/v1/events", json!(events).to_string()).await.1["accepted"], 20);
+    let goal = json!({ "name": "Subscriptions", "kind": "paid" });
+    assert_eq!(cluster.http.post("/v1/goals?site=other.example", goal.to_string()).await.0, 200);
     let goal = json!({ "name": "Subscriptions", "kind": "subscribe" });
     assert_eq!(cluster.http.post("/v1/goals?site=example.com", goal.to_string()).await.0, 200);
 
@@ -184,21 +192,26 @@ async fn each_author_gets_only_their_own_numbers_of_a_saved_view() {
         name: name.to_owned(),
         to: format!("{}@example.com", name.to_lowercase()),
     };
-    let view =
-        Some(v1::SavedView { name: "Sport".to_owned(), filters: vec![filter_by("section", ["Sport"])] });
+    let view = Some(v1::SavedView {
+        name: "Sport".to_owned(),
+        filters: vec![filter_by("section", ["Sport"])],
+        timezone: String::new(),
+    });
     let mails = [
         monthly(&["chief"]),
         v1::Mail { view: view.clone(), ..monthly(&["desk"]) },
         v1::Mail { view, authors: vec![author("Ann"), author("Bo")], ..monthly(&["ann", "bo"]) },
     ];
-    cluster.set_records(SITE, mails.map(Content::Mail).to_vec()).await;
+    let mut records = mails.map(|mail| (SITE, Content::Mail(mail))).to_vec();
+    records.push(("example.com other.example", Content::Mail(monthly(&["board"]))));
+    cluster.set_records_of_sites(records).await;
     let api = captured.0.get().unwrap();
     let mail_server = Some(MailServer { smtp, from: "stats@example.com".to_owned(), dashboard: None });
     let alerts = Alerts { configs: Vec::new(), interval: Duration::from_millis(30), mail_server };
     let stop = CancellationToken::new();
     drop(alerts.start(api, &stop).unwrap());
     let _running = stop.drop_guard();
-    for record in &api.settings().unwrap().version.records[..3] {
+    for record in &api.settings().unwrap().version.records[..4] {
         until("the record", WAIT_TIMEOUT, || async {
             let stored = api.deliveries(&alert_name(record), None).await.unwrap();
             (stored.done_until_ms == 0).then(String::new)
@@ -208,7 +221,7 @@ async fn each_author_gets_only_their_own_numbers_of_a_saved_view() {
     clock.set(at("03-01T08:20"));
     until("all mails", WAIT_TIMEOUT, || async {
         let accepted = mailboxes.lock().accepted.clone();
-        (accepted.len() < 4).then(|| format!("{accepted:?}"))
+        (accepted.len() < 5).then(|| format!("{accepted:?}"))
     })
     .await;
 
@@ -221,5 +234,9 @@ async fn each_author_gets_only_their_own_numbers_of_a_saved_view() {
         let text = mailboxes.lock().texts[receiver].clone();
         let words = [expected[0], "/derby", "/budget", "/rowing", "Subscriptions"];
         assert_eq!(Vec::from_iter(words.into_iter().filter(|word| text.contains(word))), expected, "{text}");
+    }
+    let text = mailboxes.lock().texts["board"].clone();
+    for part in ["2 sites", "16 views", "/ferry (other.example)", "/rowing (example.com)", "2 conversions"] {
+        assert!(text.contains(part) && !text.contains("secret"), "{part}: {text}");
     }
 }

@@ -113,7 +113,10 @@ async fn the_tools_describe_every_field_of_a_query_and_every_default_measure() {
     let tools = reply["result"]["tools"].as_array().unwrap();
     let compare = tools.iter().find(|tool| tool["name"] == "compare").unwrap();
     let fields = &compare["inputSchema"]["properties"];
-    assert_eq!(names(fields), &names(&json!(v1::Query::default())) - &BTreeSet::from(["uncorrected"]));
+    assert_eq!(
+        names(fields),
+        &names(&json!(v1::Query::default())) - &BTreeSet::from(["uncorrected", "limitPerSite"])
+    );
     let filter = json!(v1::Filter::default());
     // These are for exports in pages, and for the dashboard.
     let expected = &names(&filter) - &BTreeSet::from(["part", "rowsOf", "containsAnyCase"]);

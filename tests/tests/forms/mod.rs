@@ -3,6 +3,7 @@
 mod ad_hoc;
 mod corrections;
 mod funnels;
+mod groups;
 mod history;
 mod lists_and_minutes;
 pub(crate) mod months;

@@ -9,7 +9,7 @@
 use super::excerpt::quoted;
 use super::similar::did_you_mean;
 use super::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
-use crate::data::web::canonical::site_name;
+use crate::data::web::canonical::{is_site_list, listed_sites, site_name};
 use jiff::civil::{Date, Weekday};
 use jiff::tz::{AmbiguousOffset, TimeZone, TimeZoneDatabase};
 use jiff::{Span, Timestamp};
@@ -356,6 +356,8 @@ fn floor(time: EventTime) -> EventTime {
 pub struct SiteCalendars {
     timezones: BTreeMap<String, Timezone>,
     week_starts: BTreeMap<String, WeekStart>,
+    /// Time zones of the saved groups, by their lists of sites.
+    group_zones: BTreeMap<String, Timezone>,
 }
 
 impl SiteCalendars {
@@ -364,21 +366,37 @@ impl SiteCalendars {
         timezones: impl IntoIterator<Item = (String, Timezone)>,
         week_starts: impl IntoIterator<Item = (String, WeekStart)>,
     ) -> Self {
-        Self { timezones: timezones.into_iter().collect(), week_starts: week_starts.into_iter().collect() }
-    }
-
-    /// Returns the calendar of a site, or of a query about [`ALL_SITES`].
-    pub fn of(&self, site: &str) -> Calendar {
-        Calendar {
-            timezone: of_site(&self.timezones, site).cloned().unwrap_or_default(),
-            week_start: of_site(&self.week_starts, site).copied().unwrap_or_default(),
+        Self {
+            timezones: timezones.into_iter().collect(),
+            week_starts: week_starts.into_iter().collect(),
+            group_zones: BTreeMap::new(),
         }
     }
 
-    /// Returns these calendars with the time zones of further sites. A site that has its own keeps it.
+    /// Returns the calendar of a site, of a list of sites, or of a query about [`ALL_SITES`]. A list has the time zone of its saved group.
+    /// Otherwise it has the settings that all its sites have, or else the default.
+    pub fn of(&self, sites: &str) -> Calendar {
+        let timezone =
+            if sites == ALL_SITES { self.shared_zone() } else { self.group_zones.get(sites) }.cloned();
+        Calendar {
+            timezone: timezone.unwrap_or_else(|| common_setting(&self.timezones, sites)),
+            week_start: common_setting(&self.week_starts, sites),
+        }
+    }
+
+    /// Returns the time zone that several sites have, unless any setting names another one.
+    fn shared_zone(&self) -> Option<&Timezone> {
+        let mut zones = self.timezones.values();
+        let first = zones.next().filter(|_| self.timezones.len() > 1)?;
+        zones.all(|zone| zone == first).then_some(first)
+    }
+
+    /// Returns these calendars with the time zones of further sites, and of lists. A site that has its own keeps it.
     #[must_use]
     pub fn with_further(&self, timezones: impl IntoIterator<Item = (String, Timezone)>) -> Self {
-        Self::new(timezones.into_iter().chain(self.timezones.clone()), self.week_starts.clone())
+        let all = timezones.into_iter().chain(self.timezones.clone());
+        let (group_zones, timezones) = all.partition(|(sites, _)| is_site_list(sites));
+        Self { timezones, week_starts: self.week_starts.clone(), group_zones }
     }
 
     /// Returns the time zones of sites; [`ALL_SITES`] stands for the others.
@@ -387,8 +405,11 @@ impl SiteCalendars {
     }
 }
 
-fn of_site<'a, T>(settings: &'a BTreeMap<String, T>, site: &str) -> Option<&'a T> {
-    settings.get(&*site_name(site)).or_else(|| settings.get(ALL_SITES))
+fn common_setting<T: Clone + Default + PartialEq>(settings: &BTreeMap<String, T>, sites: &str) -> T {
+    let default = settings.get(ALL_SITES).cloned().unwrap_or_default();
+    let mut by_site = listed_sites(sites).map(|site| settings.get(&*site_name(site)).unwrap_or(&default));
+    let first = by_site.next().unwrap_or(&default);
+    if by_site.all(|other| other == first) { first.clone() } else { default.clone() }
 }
 
 #[cfg(test)]

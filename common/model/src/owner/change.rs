@@ -6,6 +6,7 @@ use super::{Content, Role, import, includes, keeps_role, only_site, people, pers
 use crate::data::calendar::ALL_SITES;
 use crate::data::excerpt::quoted;
 use crate::data::time::EventTime;
+use crate::data::web::canonical::join_sites;
 use crate::query::corrections::moves_folder;
 use prost::Message as _;
 use std::time::Duration;
@@ -140,7 +141,7 @@ fn check_receivers(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Resu
                     && author_for(other, to) == author_for(mail, to)
             })
         {
-            let (interval, site) = (&mail.interval, only_site(added));
+            let (interval, site) = (&mail.interval, added.sites.join(", "));
             return Err(Refusal::Conflict(format!(
                 "{to} gets the {interval} mail of {site} already: leave that address out"
             )));
@@ -154,16 +155,22 @@ fn author_for<'a>(mail: &'a v1::Mail, address: &str) -> Option<&'a str> {
     Some(&author.name)
 }
 
-/// Adds a saved view, unless the site has an equal one. Its author must be an editor.
+/// Adds a saved view, unless its sites have an equal one. Its author must be an editor of all of them.
 ///
 /// # Errors
 /// See [`Refusal`]. The version must then be dropped.
 pub fn save_view(version: &mut v1::OwnerSettings, record: v1::OwnerRecord) -> Result<(), Refusal> {
     let Some(Content::View(view)) = &record.content else { unreachable!("the record has a view") };
-    let site = only_site(&record);
-    check_editor(version, &record.author, site)?;
+    let sites = &join_sites(&record.sites);
+    check_editor(version, &record.author, sites)?;
+    if let Some((_, other)) = saved_views(version, sites).find(|(_, other)| other.timezone != view.timezone) {
+        let (name, timezone) = (quoted(&other.name), &other.timezone);
+        return Err(Refusal::Conflict(format!(
+            "these sites have the time zone {timezone} in the saved view {name}: give that one"
+        )));
+    }
     let name = view.name.to_lowercase();
-    match saved_views(version, site).find(|(_, other)| other.name.to_lowercase() == name) {
+    match saved_views(version, sites).find(|(_, other)| other.name.to_lowercase() == name) {
         Some((_, other)) if other == view => return Ok(()),
         Some((_, other)) => {
             let name = quoted(&other.name);
@@ -177,10 +184,10 @@ pub fn save_view(version: &mut v1::OwnerSettings, record: v1::OwnerRecord) -> Re
     check_limits(version, &record)
 }
 
-/// Deletes a saved view of a site, if it exists.
+/// Deletes a saved view of a site or a list of sites, if it exists.
 ///
 /// # Errors
-/// If the holder is not an editor of the site.
+/// If the holder is not an editor of all of them.
 pub fn delete_view(
     version: &mut v1::OwnerSettings,
     holder: &str,
@@ -319,14 +326,16 @@ pub fn is_mail_to(record: &v1::OwnerRecord, person: &v1::OwnerRecord) -> bool {
     else {
         return false;
     };
-    includes(&person.sites, only_site(record)) && mail.to.iter().any(|to| to.eq_ignore_ascii_case(email))
+    record.sites.iter().any(|site| includes(&person.sites, site))
+        && mail.to.iter().any(|to| to.eq_ignore_ascii_case(email))
 }
 
 /// Suspends the tokens and mails that a person has made, on the sites that the person does not own any more.
 fn suspend_orphans(version: &mut v1::OwnerSettings, person: &str) {
     for at in 0..version.records.len() {
         let record = &version.records[at];
-        if is_made_by(record, person) && !keeps_role(version, &record.author, Role::Owner, only_site(record))
+        if is_made_by(record, person)
+            && !keeps_role(version, &record.author, Role::Owner, &join_sites(&record.sites))
         {
             version.records[at].is_suspended = true;
         }
@@ -414,6 +423,10 @@ pub fn end_erasure(version: &mut v1::OwnerSettings, site: &str, now: EventTime) 
     version.records.retain_mut(|record| {
         if !matches!(record.content, Some(Content::Removal(_))) {
             record.sites.retain(|other| other != site);
+        }
+        // The last site of a group has its own time zone.
+        if let (Some(Content::View(view)), [_]) = (&mut record.content, &record.sites[..]) {
+            view.timezone.clear();
         }
         !only_site(record).is_empty()
     });

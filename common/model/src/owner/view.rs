@@ -1,11 +1,14 @@
-//! Saved views: the parts of a site that editors name, share by a link, or have mailed.
+//! Saved views: the sites and filters that editors name, share by a link, or have mailed. A view of several sites is a group.
 //!
 //! A view has only the conditions that the dashboard can show. So its maker sees on the screen what a reader will get.
 
-use super::{Content, only_site};
+use super::Content;
+use crate::data::calendar::ALL_SITES;
 use crate::data::excerpt::quoted;
 use crate::data::schema::{KIND_FIELD, Schema};
 use crate::data::time::EventTime;
+use crate::data::web::canonical::listed_sites;
+use crate::data::web::visits::VISIT_STORY;
 use crate::query::condition::filter_by;
 use crate::query::{Query, QueryError, kind_filter_name};
 use prost::Message as _;
@@ -14,16 +17,66 @@ use tidemark_proto::v1;
 /// Leaves the readers of a view room for filters of their own.
 const MAX_FILTERS: usize = 8;
 const MAX_FILTER_BYTES: usize = 4 << 10;
+/// Room for about 200 names.
+const MAX_SITE_LIST_BYTES: usize = 4 << 10;
 
-/// Returns the saved views of a site, oldest first.
+/// Dimensions of a page, which select the credited story of a conversion.
+const STORY_DIMENSIONS: [&str; 4] = ["title", "author", "section", "tag"];
+/// Dimensions of the link to one page. At a conversion, that link is from the checkout.
+const ARRIVAL_DIMENSIONS: [&str; 7] =
+    ["referrer", "referrer_url", "previous_url", "published_at", "link_place", "request", "status"];
+/// Dimensions that would leave the visitors of a rate unfiltered, or tell the city of a buyer.
+const ORDER_DIMENSIONS: [&str; 4] = ["currency", "more.currency", "link_url", "city"];
+
+/// Returns the saved views of exactly these sites, oldest first. For `*` it returns all groups.
 pub fn saved_views<'a>(
     version: &'a v1::OwnerSettings,
-    site: &str,
+    sites: &str,
 ) -> impl Iterator<Item = (&'a v1::OwnerRecord, &'a v1::SavedView)> {
-    version.records.iter().filter_map(move |record| match &record.content {
-        Some(Content::View(view)) if only_site(record) == site => Some((record, view)),
-        _ => None,
+    version.records.iter().filter_map(move |record| {
+        let Some(Content::View(view)) = &record.content else { return None };
+        let is_asked = if sites == ALL_SITES {
+            record.sites.len() > 1
+        } else {
+            record.sites.iter().eq(listed_sites(sites))
+        };
+        is_asked.then_some((record, view))
     })
+}
+
+/// Checks the list of sites of a view or a link.
+///
+/// # Errors
+/// If it is too long.
+pub fn check_sites(sites: &str) -> Result<(), QueryError> {
+    if sites.len() > MAX_SITE_LIST_BYTES {
+        let message = format!("has more than {} KiB of names: give fewer sites", MAX_SITE_LIST_BYTES >> 10);
+        return Err(QueryError::new("site", message));
+    }
+    Ok(())
+}
+
+/// Returns the filters that select the conversions of a view. The dashboard has the same rule.
+///
+/// # Errors
+/// The first filter that a link cannot apply to conversions, under the field `goals`.
+pub fn conversion_filters(filters: &[v1::Filter]) -> Result<Vec<v1::Filter>, QueryError> {
+    let mut converted = Vec::new();
+    for filter in filters {
+        let dimension = match filter.dimension.as_str() {
+            "url" => VISIT_STORY.to_owned(),
+            name @ ("source" | "campaign" | "channel") => format!("visit_{name}"),
+            name if STORY_DIMENSIONS.contains(&name) => format!("{VISIT_STORY}.{name}"),
+            name if ARRIVAL_DIMENSIONS.contains(&name) || ORDER_DIMENSIONS.contains(&name) => {
+                let message =
+                    format!("cannot have a filter on {}: remove it, or share no goals", quoted(name));
+                return Err(QueryError::new("goals", message));
+            }
+            name => name.to_owned(),
+        };
+        converted.push(v1::Filter { dimension, ..filter.clone() });
+    }
+    Ok(converted)
 }
 
 /// Returns all filters of a shared link.
@@ -36,7 +89,7 @@ pub fn link_filters(link: &v1::SharedLink) -> Vec<v1::Filter> {
 pub fn for_author(view: &v1::SavedView, author: &str) -> v1::SavedView {
     let name = if view.name.is_empty() { author.to_owned() } else { format!("{} · {author}", view.name) };
     let filters = view.filters.iter().cloned().chain([filter_by("author", [author])]).collect();
-    v1::SavedView { name, filters }
+    v1::SavedView { name, filters, timezone: view.timezone.clone() }
 }
 
 /// Returns a filter as the address of the dashboard has it: a condition like `country!`, and its values.
@@ -141,5 +194,7 @@ mod tests {
             |last: usize| format!("tag={}{}", format!("{},", "a".repeat(98)).repeat(40), "b".repeat(last));
         assert_eq!(check(&[&tags(89)]), Ok(()));
         assert!(check(&[&tags(90)]).unwrap_err().contains("4 KiB"));
+        let sites = |bytes: usize| check_sites(&"a".repeat(bytes)).is_ok();
+        assert!(sites(MAX_SITE_LIST_BYTES) && !sites(MAX_SITE_LIST_BYTES + 1));
     }
 }

@@ -100,6 +100,9 @@ impl EventSearch {
         let from = if wire.from.is_empty() { "-1h" } else { &wire.from };
         let to = if wire.to.is_empty() { Ok(EventTime::MAX) } else { time("to", &wire.to) };
         let site = parse_site(&wire.site)?;
+        if let SiteSelection::Several(_) = site {
+            return Err(QueryError::new("site", "has several sites: give one for its single events"));
+        }
         let from = time("from", from)?;
         let to = to?;
         if from >= to {

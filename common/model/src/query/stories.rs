@@ -21,6 +21,7 @@ pub mod reach;
 pub mod regroup;
 pub mod revenue;
 pub mod selection;
+pub mod sites;
 
 use super::condition::filter_by;
 use super::derived::Formula;

@@ -56,7 +56,9 @@ impl UrlPredicate {
     fn pages_for_host(&mut self, host: &str, site: &SiteSelection) -> Option<&mut UrlSet> {
         match site {
             SiteSelection::One(site) => canonical::is_host_of(host, site).then_some(&mut self.on_all_sites),
-            SiteSelection::All => Some(self.by_site.entry(host_key(host).into_owned()).or_default()),
+            SiteSelection::Several(_) | SiteSelection::All => {
+                Some(self.by_site.entry(host_key(host).into_owned()).or_default())
+            }
         }
     }
 
@@ -70,7 +72,7 @@ impl UrlPredicate {
         let own_site = site.only().filter(|_| has_own_pages(field));
         let names = canonical::names_of(own_site.unwrap_or(NO_SITE), url, keep);
         self.on_all_sites.names.extend(names);
-        if *site == SiteSelection::All
+        if site.only().is_none()
             && has_own_pages(field)
             && let Some(host) = parse_host(url)
             && let Some(pages) = self.pages_for_host(&host, site)
@@ -209,7 +211,7 @@ fn loses_parameters(url: &str, site: &SiteSelection, keep: &KeepParams) -> bool 
     if !url.contains('?') {
         return false;
     }
-    let host = parse_host(url).filter(|_| *site == SiteSelection::All);
+    let host = parse_host(url).filter(|_| site.only().is_none());
     let site = site.only().or(host.as_deref()).unwrap_or(NO_SITE);
     canonical::url(site, url, keep) != canonical::url(site, url, &KeepParams::all())
 }

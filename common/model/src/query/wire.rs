@@ -103,10 +103,7 @@ impl Query {
     /// Encodes the query with absolute times and explicit defaults. [`Query::as_of`] is sent separately.
     pub fn to_wire(&self) -> v1::Query {
         v1::Query {
-            site: match &self.site {
-                SiteSelection::One(site) => site.clone(),
-                SiteSelection::All => "*".to_owned(),
-            },
+            site: self.site.name().to_owned(),
             from: self.range().start.to_string(),
             to: self.range().end.to_string(),
             granularity: if self.has_minute_steps() { MINUTE_STEPS } else { self.granularity.name() }
@@ -125,6 +122,7 @@ impl Query {
             week_start: self.calendar.week_start.to_string(),
             fill: self.fill.then_some(true),
             uncorrected: false,
+            limit_per_site: 0,
         }
     }
 
@@ -142,8 +140,8 @@ impl Query {
 /// Sets the calendar of the queried site, unless the query names another one.
 #[must_use]
 pub fn with_site_calendar(query: &v1::Query, calendars: &SiteCalendars) -> v1::Query {
-    let site = canonical::site(&query.site).unwrap_or(ALL_SITES.into());
-    let calendar = calendars.of(&site);
+    let sites = canonical::site_list(&query.site);
+    let calendar = calendars.of(sites.as_deref().unwrap_or(ALL_SITES));
     let or = |text: &String, default: String| if text.is_empty() { default } else { text.clone() };
     v1::Query {
         timezone: or(&query.timezone, calendar.timezone.to_string()),
@@ -170,19 +168,16 @@ pub fn parse_calendar(wire: &v1::Query) -> Result<Calendar, QueryError> {
 }
 
 pub(super) fn parse_site(text: &str) -> Result<SiteSelection, QueryError> {
-    match text {
-        "*" => Ok(SiteSelection::All),
-        text => match canonical::site(text) {
-            Ok(site) => Ok(SiteSelection::One(site.into_owned())),
-            Err(v1::Reason::MissingSite) => {
-                Err(QueryError::new("site", "is missing: give a site, or * for all"))
-            }
-            Err(_) => Err(QueryError::new(
-                "site",
-                format!("{} is not a site: give a host name, or * for all", quoted(text)),
-            )),
-        },
+    if text == ALL_SITES {
+        return Ok(SiteSelection::All);
     }
+    let sites = canonical::site_list(text);
+    let sites = sites.map_err(|problem| QueryError::new("site", format!("{problem}, or * for all")))?;
+    Ok(if canonical::is_site_list(&sites) {
+        SiteSelection::Several(sites)
+    } else {
+        SiteSelection::One(sites)
+    })
 }
 
 fn parse_range(

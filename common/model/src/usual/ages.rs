@@ -21,6 +21,7 @@ use crate::data::web::canonical::{self, KeepParams};
 use crate::data::web::story::date::Publication;
 use crate::pages::{Fact, PageFacts};
 use crate::query::stories::goal::has_goal;
+use crate::query::stories::sites::has_site_rows;
 use crate::query::{MAX_LIMIT, Query};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -103,6 +104,9 @@ pub struct Standing {
     section: Option<String>,
 }
 
+/// Results by URL: one for each time step, or only one.
+pub type Standings = HashMap<String, Vec<Standing>>;
+
 impl From<Reason> for Standing {
     fn from(reason: Reason) -> Self {
         Self { judgement: Judgement::none(reason), views: None, age: None, time: None, section: None }
@@ -110,7 +114,7 @@ impl From<Reason> for Standing {
 }
 
 /// Comparison of the stories of a query by their age.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Ages<'a> {
     mode: Mode,
     wire: &'a v1::Query,
@@ -138,7 +142,8 @@ impl<'a> Ages<'a> {
             limit: MAX_LIMIT as u32,
             ..v1::Query::default()
         };
-        let obstacle = if query.site.only().is_none() || has_goal(wire, schema) {
+        let tells_sites = query.site.only().is_some() || (lists_pages(wire) && has_site_rows(wire));
+        let obstacle = if !tells_sites || has_goal(wire, schema) {
             Some(Reason::NotComparable)
         } else if lists_pages(wire) && elapsed(query) > LONGEST_TOTAL {
             Some(Reason::TooLong)
@@ -165,12 +170,28 @@ impl<'a> Ages<'a> {
         }
     }
 
-    /// Returns the page of each row of a list, or the single page.
-    pub fn pages(&self, own: &v1::Answer) -> Vec<String> {
-        match self.url_column() {
-            Some(column) => own.rows.iter().map(|row| text(row, column).to_owned()).collect(),
-            None => self.single_page().into_iter().collect(),
+    /// Returns the page of each row of a list, or the single page, with the comparison within their site. Sites come in the order of their rows.
+    pub fn pages_by_site(&self, own: &v1::Answer) -> Vec<(Self, Vec<String>)> {
+        let Some(column) = self.url_column() else {
+            return vec![(self.clone(), self.single_page().into_iter().collect())];
+        };
+        let mut sites: Vec<(Self, Vec<String>)> = Vec::new();
+        let mut positions = HashMap::new();
+        for row in &own.rows {
+            let site = self.row_site(row);
+            let at = *positions.entry(site).or_insert(sites.len());
+            if at == sites.len() {
+                let views = v1::Query { site: site.to_owned(), ..self.views.clone() };
+                sites.push((Self { views, ..self.clone() }, Vec::new()));
+            }
+            sites[at].1.push(text(row, column).to_owned());
         }
+        sites
+    }
+
+    fn row_site<'r>(&'r self, row: &'r v1::Row) -> &'r str {
+        let column = self.wire.group_by.iter().position(|field| field == "site");
+        column.map_or(self.site(), |column| text(row, column))
     }
 
     fn url_column(&self) -> Option<usize> {
@@ -414,15 +435,17 @@ impl<'a> Ages<'a> {
     }
 
     /// Adds the standings of its pages to an answer. With [`Mode::Weeks`], the other rows keep the comparison that they have.
-    pub fn finish(&self, mut own: v1::Answer, standings: &HashMap<String, Vec<Standing>>) -> v1::Answer {
+    pub fn finish(&self, mut own: v1::Answer, by_site: &HashMap<String, Standings>) -> v1::Answer {
         let keys = usize::from(has_steps(self.wire)) + self.wire.group_by.len();
         let no_story = [Standing::from(self.obstacle.unwrap_or(Reason::NotAStory))];
         if let Some(url) = self.single_page() {
-            let standings = standings.get(&url).map_or(&no_story[..], Vec::as_slice);
+            let standings = by_site.get(self.site()).and_then(|pages| pages.get(&url));
+            let standings = standings.map_or(&no_story[..], Vec::as_slice);
             own.rows = standings.iter().map(|standing| self.single_row(standing)).collect();
         } else if let Some(column) = self.url_column() {
             for row in &mut own.rows {
-                match standings.get(text(row, column)).and_then(|standings| standings.first()) {
+                let pages = by_site.get(self.row_site(row));
+                match pages.and_then(|pages| pages.get(text(row, column))?.first()) {
                     Some(standing) => self.set_cells(row, keys, standing),
                     None if self.mode == Mode::Age => self.set_cells(row, keys, &no_story[0]),
                     None => row.values.extend(STORY_COLUMNS.map(|_| v1::Value::default())),

@@ -92,6 +92,22 @@ impl Period<'_> {
     }
 }
 
+/// Returns the sites with a verdict other than the usual, from an answer with one row a site. The largest difference comes first.
+pub fn unusual_sites(answer: &v1::Answer) -> Vec<&str> {
+    let mut sites = Vec::new();
+    for row in &answer.rows {
+        let differences = answer.columns.iter().enumerate().filter_map(|(at, measure)| {
+            let verdict =
+                answer.columns.iter().position(|column| *column == Part::Verdict.column(measure))?;
+            Verdict::from_name(text(row, verdict)).filter(|&verdict| verdict != Verdict::Usual)?;
+            Some((number(row, at)? - named_number(&answer.columns, row, &Part::Usual.column(measure))?).abs())
+        });
+        sites.extend(differences.reduce(f64::max).map(|difference| (difference, text(row, 0))));
+    }
+    sites.sort_by(|a, b| b.0.total_cmp(&a.0));
+    sites.into_iter().map(|(_, site)| site).collect()
+}
+
 impl<'a> Unusual<'a> {
     fn new(period: &'a Period<'a>, at: usize, answer: &v1::Answer, earlier: &EarlierWeeks) -> Option<Self> {
         let measure = &period.measures.0[at];

@@ -43,11 +43,13 @@ impl Sites {
         }
     }
 
-    /// Returns whether `site` is included, in any spelling.
-    pub fn include(&self, site: &str) -> bool {
+    /// Returns whether a site is included in any spelling, or each site of a list.
+    pub fn include(&self, sites: &str) -> bool {
         match self {
             Self::All => true,
-            Self::Named(names) => names.contains(&*canonical::site_name(site)),
+            Self::Named(names) => {
+                canonical::listed_sites(sites).all(|site| names.contains(&*canonical::site_name(site)))
+            }
         }
     }
 }
@@ -71,11 +73,15 @@ pub struct Grant {
     pub ended: CancellationToken,
 }
 
-/// Permissions of a shared link: a part of the numbers of one site.
+/// Permissions of a shared link: a part of the numbers of some sites.
 #[derive(Debug)]
 pub struct LinkGrant {
-    /// Site in canonical form.
+    /// Site or list of sites, in canonical form.
     pub site: String,
+    /// True if the link shows conversions and revenue.
+    pub shows_goals: bool,
+    /// True if it shows the bots and corrections behind its views, and their verification.
+    pub shows_basis: bool,
     /// Conditions that the coordinator adds to every query.
     pub filters: Vec<Filter>,
     /// Origins of the pages that may embed the link, and call its routes.
@@ -152,7 +158,7 @@ impl Caller {
         if let Self::Token(grant) = self { Some(&grant.holder) } else { None }
     }
 
-    /// Checks the permission for a scope and a site.
+    /// Checks the permission for a scope and a site, or each site of a list.
     ///
     /// # Errors
     /// If the permission is missing.
@@ -160,7 +166,11 @@ impl Caller {
         self.may_for_some_site(scope)?;
         match self {
             Self::Token(grant) if !grant.sites.include(site) => Err(Forbidden::Site),
-            Self::Link(link) if link.site != canonical::site_name(site) => Err(Forbidden::Site),
+            Self::Link(link)
+                if !canonical::listed_sites(site).all(|site| canonical::lists_site(&link.site, site)) =>
+            {
+                Err(Forbidden::Site)
+            }
             _ => Ok(()),
         }
     }
@@ -246,6 +256,16 @@ impl Caller {
             Self::Unauthenticated | Self::Link(_) => Some(&NO_SITES),
             Self::Anyone | Self::Member => None,
         }
+    }
+
+    /// Returns the list that `*` stands for in this caller's queries; `None` if it stands for all sites, or if the caller's are too many.
+    pub fn own_sites(&self) -> Option<String> {
+        if let Self::Link(link) = self {
+            return Some(link.site.clone());
+        }
+        let sites =
+            self.only_sites().filter(|sites| (1..=canonical::MAX_LISTED_SITES).contains(&sites.len()))?;
+        Some(canonical::join_sites(sites))
     }
 
     /// Forwards the messages of a caller until its token ends; then adds an error that says so. The layer ends replies.

@@ -134,7 +134,7 @@ test("a row of Own events leads to the events of the range", async ({ page }) =>
   await link(page, "Show them as they arrive").click();
   await expect(page.getByText("No event of the last hour matches")).toBeVisible();
 
-  const session = { state: "signed_in", method: "oidc", name: "Ed", allSites: true };
+  const session = { state: "signed_in", method: "oidc", name: "Ed" };
   await page.route("**/session", (route) => route.fulfill({ json: session }));
   for (const seesEvents of [false, true]) {
     const json = { editorOf: [site], ownerOf: [], email: null, records: [], fixed: [], seesEvents };

@@ -117,7 +117,7 @@ test("a guest sees one author, also in a frame of the named website, until the l
 
   await dialog.getByRole("button", { name: "Revoke For <Ann>" }).click();
   await dialog.getByRole("button", { name: "Yes, revoke" }).click();
-  await expect(dialog).toContainText("This site has no shared links");
+  await expect(dialog).toContainText("There are no shared links");
   await expect(frame.getByRole("heading", { name: "This link has ended" })).toBeVisible();
   await guest.goto(link);
   await expectAccessible(guest);

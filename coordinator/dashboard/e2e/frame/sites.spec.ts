@@ -70,8 +70,8 @@ test("a mistyped site leads to the similar one", async ({ page }) => {
 
 test("an invalid site is an error", async ({ page }) => {
   const dashboard = await Dashboard.open(page, cluster);
-  await page.goto(cluster.url("/?site=no%20site"));
-  await expect(page.getByTestId("error")).toContainText("no site");
+  await page.goto(cluster.url("/?site=no/site"));
+  await expect(page.getByTestId("error")).toContainText("no/site");
   await expect(dashboard.curl()).toHaveCount(0);
 });
 

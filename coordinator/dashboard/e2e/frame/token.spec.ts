@@ -90,8 +90,7 @@ test("what a token does not allow is explained, and not offered", async ({ page 
   await expect(page.getByTestId("story")).toHaveCount(1);
   await expect(offeredSites(page)).toHaveText([SITE]);
   for (const [query, text] of [
-    ["?view=sites", "no access to all sites"],
-    ["?site=*", "no access to all sites"],
+    [`?site=${SITE}+${OTHER}`, "no access to this site"],
     ["?view=flow", "no access to all sites"],
     [`?site=${OTHER}`, "no access to this site"],
     [`?site=${SITE}&view=events`, "no access to single events"],

@@ -460,10 +460,9 @@ test("colleagues see a note without a reload, also one that only a browser had",
 test("all sites are side by side, and lead to their numbers", async ({ page }) => {
   await cluster.send([{ site: "quiet.example", url: "/", visitor: "a" }]);
   await Dashboard.open(page, cluster, "", "sites");
-  const card = page.locator('[data-site="quiet.example"]');
-  await expect(card).toContainText("1 reading now");
-  await expect(card.locator(".site-total > span").first()).toHaveText("1 view");
-  await card.click();
+  const row = page.locator('[data-site="quiet.example"]');
+  await expect(row.getByTestId(/^(readers|views)$/)).toHaveText(["1", "1"]);
+  await row.getByRole("link", { name: "quiet.example" }).click();
   await expect(page.getByTestId("total-views")).toHaveText("1");
   expect((await page.getByRole("banner").boundingBox())?.height, "the header has one line").toBeLessThan(60);
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(1440);

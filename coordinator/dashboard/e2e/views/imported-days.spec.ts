@@ -123,7 +123,7 @@ test("Sites ends the imported days of a site in the zone of that site", async ({
     await page.goto(sydney.url(`/?site=${SITE}&view=traffic&range=30d`));
     await expect(page.getByTestId("total-views")).toHaveText("10");
     await page.goto(sydney.url("/?view=sites&range=30d"));
-    await expect(page.getByTestId("site-card")).toContainText("10 views, 7 imported");
+    await expect(page.getByTestId("site-row")).toContainText("10, 7 imported");
     await page.goto(sydney.url("/?view=sites&range=7d"));
     await expect(page.getByTitle("2, and 8 a week before")).toBeVisible();
     await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
@@ -148,7 +148,7 @@ test("Sites ends the imported days in the zone of each of 200 sites, or says tha
   );
   const zones = sites.map(({ site, zone }) => `${site}=${zone}`).join();
   const many = await TestCluster.single("--site-timezone", zones, "--accept-late", "30d");
-  const cards = page.getByTestId("site-card");
+  const rows = page.getByTestId("site-row");
   try {
     await many.send(
       sites.flatMap(({ site, hour }) => [
@@ -162,15 +162,15 @@ test("Sites ends the imported days in the zone of each of 200 sites, or says tha
       await expect(page.getByTestId("total-views")).toHaveText(total);
     }
     await page.goto(many.url("/?view=sites&range=30d"));
-    await eventually(cards.filter({ hasText: /east.*10 views, 7 imported/ })).toHaveCount(100);
-    await expect(cards.filter({ hasText: /west.*3 views/ })).toHaveCount(100);
+    await eventually(rows.filter({ hasText: /east.*10, 7 imported/ })).toHaveCount(100);
+    await expect(rows.filter({ hasText: "west" }).getByTestId("views").filter({ hasText: /^3$/ })).toHaveCount(100);
 
     // Until the days of the sites arrive, the rows may lack an imported day, and must not be saved.
     const exportMenu = page.getByLabel("Export Sites", { exact: true });
     await expect(exportMenu).toBeVisible();
     await page.route(/Screens\/Ask/, () => {});
     await page.reload();
-    await expect(cards).toHaveCount(200);
+    await expect(rows).toHaveCount(200);
     await expect(exportMenu).toHaveCount(0);
     await page.unroute(/Screens\/Ask/);
 
@@ -178,8 +178,8 @@ test("Sites ends the imported days in the zone of each of 200 sites, or says tha
     await page.goto(many.url("/?site=east-0.example&view=sites&range=7d"));
     await expect(page.getByTestId("partial")).toContainText("Some numbers are missing");
     await page.unroute(/Screens\/Ask/);
-    await eventually(cards.filter({ hasText: "east" }).getByTitle("2, and 8 a week before")).toHaveCount(100);
-    await expect(cards.filter({ hasText: "west" }).getByTitle("8 a week before")).toHaveCount(0);
+    await eventually(rows.filter({ hasText: "east" }).getByTitle("2, and 8 a week before")).toHaveCount(100);
+    await expect(rows.filter({ hasText: "west" }).getByTitle("8 a week before")).toHaveCount(0);
     await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
   } finally {
     await many.end();

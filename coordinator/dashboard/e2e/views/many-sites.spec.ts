@@ -1,4 +1,4 @@
-// With more sites than cards, Sites shows right numbers for the largest ones and says that there are more.
+// With more sites than rows, Sites shows right numbers for the largest ones and says that there are more.
 
 import { readFileSync } from "node:fs";
 import { type Locator, type Page, expect, test } from "@playwright/test";
@@ -18,7 +18,7 @@ const RESTED = "rested.example";
 const MOVED = "moved.example";
 /** Is large only by the views of today, which a trend leaves out. */
 const BUSY_TODAY = "busy.example";
-const OTHERS = Array.from({ length: 250 }, (_, n) => `other-${n}.example`);
+const OTHERS = Array.from({ length: 350 }, (_, n) => `other-${n}.example`);
 
 let cluster: TestCluster;
 
@@ -31,7 +31,7 @@ function importedDay(site: string, daysAgo: number, imported_views: number): Eve
   return { site, url: "/", kind: "imported", time: Date.now() - daysAgo * DAY_MS, values: { imported_views } };
 }
 
-function card(page: Page, site: string): Locator {
+function row(page: Page, site: string): Locator {
   return page.locator(`[data-site="${site}"]`);
 }
 
@@ -54,11 +54,11 @@ test.beforeAll(async () => {
 test.afterAll(() => cluster.end());
 test.beforeEach(({ page }) => useAssets(page));
 
-test("Sites has no card for a site beyond its limit, and tells how to reach that site", async ({ page }) => {
+test("Sites has no row for a site beyond its limit, and tells how to reach that site", async ({ page }) => {
   await page.goto(cluster.url(`/?view=sites&range=${WEEK}`));
-  await expect(card(page, LARGE)).toContainText("21 views");
-  await expect.soft(page.locator(".site-total").filter({ hasText: /^0 views/ })).toHaveCount(0);
-  await expect.soft(page.getByTestId("site-card")).toHaveCount(200);
+  await expect(row(page, LARGE).getByTestId("views")).toHaveText("21");
+  await expect.soft(page.getByTestId("views").filter({ hasText: /^0$/ })).toHaveCount(0);
+  await expect.soft(page.getByTestId("site-row")).toHaveCount(300);
   await expect(page.getByTestId("untold")).toContainText("55 more sites");
 
   const saving = page.waitForEvent("download");
@@ -73,28 +73,28 @@ test("Sites has no card for a site beyond its limit, and tells how to reach that
   await expect(page.getByTestId("untold")).toContainText("Imported days are not included here.");
 });
 
-test("a site without views in the range keeps its card and trend if all totals are known", async ({ page }) => {
+test("a site without views in the range keeps its row and trend if all totals are known", async ({ page }) => {
   await page.goto(cluster.url(`/?view=sites&range=${localDate(3)}..${localDate(3)}`));
-  await expect(page.getByTestId("site-card")).toHaveCount(255);
-  await expect(card(page, RESTED).locator(".site-total")).toContainText("0 views");
-  await expect(card(page, RESTED).getByTitle("0, and 4 a week before")).toBeVisible();
+  await expect(page.getByTestId("site-row")).toHaveCount(355);
+  await expect(row(page, RESTED).getByTestId("views")).toHaveText("0");
+  await expect(row(page, RESTED).getByTitle("0, and 4 a week before")).toBeVisible();
   await expect(page.getByTestId("untold")).toHaveCount(0);
-  await expect(card(page, MOVED).locator(".site-total")).toHaveText("0 views");
+  await expect(row(page, MOVED).getByTestId("views")).toHaveText("0");
 });
 
-test("a card has its readers, curve, trend and imported days, even if 250 sites lead in these", async ({ page }) => {
+test("a row has its readers, curve, trend and imported days, even if 350 sites lead in these", async ({ page }) => {
   await page.goto(cluster.url("/?view=sites&range=7d"));
-  await expect(card(page, LARGE).getByTitle("21, and 7 a week before")).toBeVisible();
-  await expect.soft(card(page, BUSY_TODAY).getByTitle("1, and 2 a week before")).toBeVisible();
-  await expect.soft(card(page, LARGE)).toContainText("1 reading now");
-  await expect.soft(card(page, IMPORTED)).toContainText("52 views, 30 imported");
-  await expect.soft(card(page, IMPORTED).getByTitle("51, and 17 a week before")).toBeVisible();
+  await expect(row(page, LARGE).getByTitle("21, and 7 a week before")).toBeVisible();
+  await expect.soft(row(page, BUSY_TODAY).getByTitle("1, and 2 a week before")).toBeVisible();
+  await expect.soft(row(page, LARGE).getByTestId("readers")).toHaveText("1");
+  await expect.soft(row(page, IMPORTED)).toContainText("52, 30 imported");
+  await expect.soft(row(page, IMPORTED).getByTitle("51, and 17 a week before")).toBeVisible();
   await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
 
   await page.goto(cluster.url("/?view=sites&range=30d"));
-  await expect.soft(card(page, LARGE).getByRole("img")).toHaveAttribute("aria-label", "Highest 20, latest 1");
+  await expect.soft(row(page, LARGE).getByRole("img")).toHaveAttribute("aria-label", "Highest 20, latest 1");
 
-  // A site that grows gets a card with its curve.
+  // A site that grows gets a row with its curve.
   await cluster.send(views("late.example", 1, 40));
-  await expect(card(page, "late.example").getByRole("img")).toHaveAttribute("aria-label", "Highest 40, latest 40");
+  await expect(row(page, "late.example").getByRole("img")).toHaveAttribute("aria-label", "Highest 40, latest 40");
 });

@@ -197,7 +197,7 @@ test("a trial before the launch is no basis for a comparison", async ({ page }) 
   await expect(page.getByLabel("Figures")).toContainText("hardly counted 30 days before");
   await expect(page.getByTestId("chart").getByRole("img")).not.toHaveAccessibleName(/second line/);
   await open(page, "view=sites&range=30d", site);
-  await expect(page.locator(`[data-site="${site}"] .site-total`)).toHaveText("321 views");
+  await expect(page.locator(`[data-site="${site}"]`).getByTestId("views")).toHaveText("321");
 });
 
 test("a visitor whom two stories of an author have won counts once for the author, live", async ({ page }) => {

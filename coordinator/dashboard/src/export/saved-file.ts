@@ -4,6 +4,7 @@ import type { Scope } from "../queries";
 import { datesOf } from "../state/ranges";
 import type { Entry } from "../answers/answer";
 import { filterWords } from "../text/names";
+import { sitesTitle } from "../state/groups";
 
 /** Longest name without its end. Names of files have at most 255 bytes, and a letter has up to three. */
 const MAX_LETTERS = 80;
@@ -23,7 +24,7 @@ export function fileName(
     values.map((value) => filterWords(condition, value)).map(({ verb, name }) => `${verb} ${name}`),
   );
   const words = [
-    site === "*" ? "all-sites" : site,
+    site === "*" ? "all-sites" : sitesTitle(site),
     name,
     datesOf(range, now),
     ...(audience === "bots" ? ["bots"] : []),

@@ -4,11 +4,9 @@ import type { Connection } from "../live";
 import { IconButton } from "../parts/icon";
 import { linkTo } from "../parts/link";
 import { Menu } from "../parts/menu";
-import { Select } from "../parts/select";
 import { listedSites } from "../state/sites";
 import type { Address, ViewName } from "../state/address";
 import { NARROW, type Navigate, type Theme, useMedia } from "../state/hooks";
-import { readerFilters } from "../state/readers";
 import type { Schema } from "../state/schema";
 import { useIsOperator, useSeesEvents } from "../state/settings";
 import { useSharedLink } from "../state/shared-link";
@@ -18,7 +16,9 @@ import { Account } from "./account";
 import { FilterText } from "./filter-text";
 import { ReaderMenu } from "./readers";
 import { Share } from "./share";
-import { SHORTCUTS, VIEW_TRAITS } from "./views";
+import { SHORTCUTS, VIEW_TRAITS, isInLink } from "./views";
+import { isList } from "../state/groups";
+import { SiteMenu } from "./site-menu";
 
 /** A page has no tab: it is reached from a table or the search. */
 const FOR_EDITORS: ViewName[] = ["now", "traffic", "goals", "authors", "links", "sites", "dead"];
@@ -34,9 +34,7 @@ const STATES = { connecting: "Connecting", connected: "Live", lost: "Offline", r
 interface Props {
   address: Address;
   site: string;
-  sites: string[] | undefined;
-  /** True if all sites can be seen together. */
-  hasAll: boolean;
+  sites: readonly string[];
   navigate: Navigate;
   theme: Theme;
   onTheme: () => void;
@@ -45,15 +43,15 @@ interface Props {
   schema: Schema | undefined;
 }
 
-export function Header({ address, site, sites, hasAll, navigate, theme, onTheme, onHelp, connection, schema }: Props) {
+export function Header({ address, site, sites, navigate, theme, onTheme, onHelp, connection, schema }: Props) {
   const { view } = address;
   const link = useSharedLink();
   const isOperator = useIsOperator();
   const seesEvents = useSeesEvents();
   const tools = FOR_OPERATORS.filter((name) => (OF_EVENTS.includes(name) ? seesEvents : isOperator || name !== "flow"));
-  const hasSites = view === "sites" || (hasAll && listedSites(sites ?? []).length > 1);
+  const hasSites = view === "sites" || listedSites(sites).length > 1;
   const useful = FOR_EDITORS.filter((name) => name !== "authors" || name === view || !schema?.lacksAuthors);
-  const offered = useful.filter((name) => (link ? VIEW_TRAITS[name].isShared : name !== "sites" || hasSites));
+  const offered = useful.filter((name) => (link ? isInLink(name, link) : name !== "sites" || hasSites));
   const room = useMedia(NARROW) ? PHONE_TABS : WIDE_TABS;
   const tabs = offered.filter((name) => FOR_EDITORS.indexOf(name) < room);
   const others = offered.slice(tabs.length);
@@ -64,14 +62,14 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
         <span class="brand">
           <Logo /> <span class="brand-name">Tidemark</span>
         </span>
-        {link ? (
+        {(!link || isList(link.site)) && (
+          <SiteMenu site={site} where={address.where} sites={sites} navigate={navigate} />
+        )}
+        {link && (
           <b class="site" data-testid="shared-scope">
-            {site}
-            {Object.keys(link.where).length > 0 && " · "}
+            {!isList(link.site) && `${site}${Object.keys(link.where).length > 0 ? " · " : ""}`}
             <FilterText where={link.where} />
           </b>
-        ) : (
-          <Sites site={site} sites={sites} hasAll={hasAll} navigate={navigate} />
         )}
         <nav class="tabs" aria-label="Views">
           {tabs.map(viewLink)}
@@ -94,7 +92,14 @@ export function Header({ address, site, sites, hasAll, navigate, theme, onTheme,
               ? `Up to ${duration(connection.delayMs)} late`
               : STATES[connection.state]}
           </span>
-          {!link && <Share address={{ ...address, site }} hasTimes={VIEW_TRAITS[view].hasRange ?? false} />}
+          {!link && (
+            <Share
+              address={{ ...address, site }}
+              known={sites}
+              schema={schema}
+              hasTimes={VIEW_TRAITS[view].hasRange ?? false}
+            />
+          )}
           <IconButton name="board" label="Full-screen board" class="wide-only" onClick={() => openBoard(navigate)} />
           <IconButton name="theme" label={theme === "dark" ? "Light colours" : "Dark colours"} onClick={onTheme} />
           <IconButton name="help" label="Help and keyboard shortcuts" class="wide-only" onClick={onHelp} />
@@ -136,24 +141,6 @@ function OwnVisits({ home }: { home: string | undefined }) {
 function openBoard(navigate: Navigate): void {
   document.documentElement.requestFullscreen?.().catch(() => undefined);
   navigate({ view: "board" });
-}
-
-function Sites({ site, sites, hasAll, navigate }: Pick<Props, "site" | "sites" | "hasAll" | "navigate">) {
-  const names = listedSites(sites ?? []);
-  const listed = site === "" || site === "*" || names.includes(site) ? names : [site, ...names];
-  if (listed.length === 0) return null;
-  const options = hasAll || site === "*" ? [...listed, "*"] : listed;
-  return (
-    <div class="site control">
-      <Select
-        id="site"
-        label="Site"
-        options={options.map((name) => [name, name === "*" ? "All sites" : name])}
-        value={site}
-        onChoose={(site) => navigate(({ where }) => ({ site, where: readerFilters(where), all: false, search: "" }))}
-      />
-    </div>
-  );
 }
 
 /** Logo: waves, and the line that they reached. */

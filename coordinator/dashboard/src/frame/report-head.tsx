@@ -8,6 +8,7 @@ import { useSharedLink } from "../state/shared-link";
 import { siteFormat, siteZone } from "../state/zone";
 import { FilterText } from "./filter-text";
 import { VIEW_TRAITS, applicableFilters } from "./views";
+import { isList, shownSites, sitesTitle, splitSites } from "../state/groups";
 
 interface Props {
   title: string;
@@ -29,7 +30,8 @@ export function ReportHead(props: Props) {
 function Head({ title, address }: Props) {
   const printedAt = Date.now() / 1_000;
   const ofLink = useSharedLink()?.where ?? {};
-  const { site, view, range, audience } = address;
+  const { view, range, audience } = address;
+  const site = shownSites(address);
   const today = todayOf(printedAt);
   const hasPeriod = VIEW_TRAITS[view].hasRange && !rangeProblem(range, printedAt);
   const moment = siteFormat({ dateStyle: "medium", timeStyle: "short" }).format(printedAt * 1_000);
@@ -37,9 +39,10 @@ function Head({ title, address }: Props) {
   return (
     <header class="report-head" data-testid="report-head">
       <h1>
-        <bdi>{title}</bdi> · {site === "*" || view === "sites" ? "All sites" : site}
+        <bdi>{title}</bdi> · {sitesTitle(site)}
         {audience === "bots" && " · Bots"}
       </h1>
+      {isList(site) && <p>{splitSites(site).join(", ")}</p>}
       {hasPeriod && <p>{rangeOf(fixedRange(range, today), today).label}</p>}
       {filters.map((where) => (
         <p key={where}>

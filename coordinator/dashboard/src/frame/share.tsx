@@ -1,12 +1,14 @@
 // Menu that copies the address of the view: as it is, or with fixed times. It also prints, and opens the dialog for shared links.
 
 import { useState } from "preact/hooks";
-import { type Address, formatAddress, isSite } from "../state/address";
+import { type Address, formatAddress } from "../state/address";
 import { fixedRange, todayOf } from "../state/ranges";
 import { lazy } from "../parts/lazy";
 import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
+import type { Schema } from "../state/schema";
 import { useIsEditor } from "../state/settings";
+import { shownSites, splitSites, withoutSiteFilters } from "../state/groups";
 
 const SharingDialog = lazy(async () => (await import("./sharing")).SharingDialog);
 
@@ -17,11 +19,24 @@ function atThisMoment(address: Address): Address {
   return { ...address, range: fixedRange(address.range, todayOf(Date.now() / 1_000)) };
 }
 
-export function Share({ address, hasTimes }: { address: Address; hasTimes: boolean }) {
+interface Props {
+  address: Address;
+  /** All sites that the person may read. A link names them, so that it never shows a later one. */
+  known: readonly string[];
+  schema: Schema | undefined;
+  hasTimes: boolean;
+}
+
+export function Share({ address, known, schema, hasTimes }: Props) {
   const [isCopied, setCopied] = useState(false);
   const [isSharing, setSharing] = useState(false);
   const [uncopied, setUncopied] = useState<{ link: string; source: string }>();
-  const isEditor = useIsEditor(address.site);
+  const listed = splitSites(shownSites(address), known);
+  // A group may name a site that has been removed.
+  const existing = listed.filter((site) => listed.length === 1 || known.includes(site));
+  const { sites, where } = withoutSiteFilters(existing, address.where);
+  const site = sites.join(" ");
+  const isEditor = useIsEditor(site);
   const source = formatAddress(address);
   const copy = async (target: Address) => {
     const link = location.origin + location.pathname + formatAddress(target);
@@ -52,7 +67,7 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
         <button type="button" data-closes onClick={() => print()}>
           Print
         </button>
-        {isEditor && isSite(address.site) && (
+        {isEditor && site !== "" && (
           <button type="button" class="menu-group" data-closes onClick={() => setSharing(true)}>
             Share with others …
           </button>
@@ -71,7 +86,9 @@ export function Share({ address, hasTimes }: { address: Address; hasTimes: boole
           {isCopied ? "Copied" : ""}
         </span>
       </Menu>
-      {isSharing && <SharingDialog address={address} onClose={() => setSharing(false)} />}
+      {isSharing && (
+        <SharingDialog address={{ ...address, site, where }} schema={schema} onClose={() => setSharing(false)} />
+      )}
     </>
   );
 }

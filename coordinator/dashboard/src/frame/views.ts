@@ -2,6 +2,7 @@
 
 import type { Address, Filters, ViewName } from "../state/address";
 import { onlyFilters, readerFilters } from "../state/readers";
+import type { LinkScope } from "../state/shared-link";
 
 interface ViewTraits {
   title: string;
@@ -27,6 +28,11 @@ export const VIEW_TRAITS: Record<ViewName, ViewTraits> = {
   settings: { title: "Settings", ignoresFilters: true },
   compare: { title: "Other product", ignoresFilters: true },
 };
+
+/** Returns true if the readers of a link can open a view. */
+export function isInLink(view: ViewName, { showsGoals }: Pick<LinkScope, "showsGoals">): boolean {
+  return VIEW_TRAITS[view].isShared || (view === "goals" && showsGoals);
+}
 
 /** Keys that open a view, in the order of the help. */
 export const SHORTCUTS: [key: string, target: Partial<Address>, help: string][] = [

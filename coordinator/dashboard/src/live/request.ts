@@ -25,6 +25,7 @@ export interface Query {
   filters?: Filter[];
   orderBy?: string;
   limit?: number;
+  limitPerSite?: number;
   versus?: string;
   fill?: boolean;
   /** Interval of updates, if it is not that of the view. */

@@ -6,6 +6,7 @@ import { ifComparable, ifComplete } from "../answers/completeness";
 import { CONVERSIONS, REVENUE, goalName } from "../queries/goals";
 import type { Answer, Answers } from "../live";
 import { lacksUsual, readStanding, usualProblem } from "../queries/usual";
+import { hasSeveral } from "../state/groups";
 import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../state/schema";
 import { NONE, exact } from "../text/format";
 import {
@@ -35,6 +36,7 @@ export function Figures({ answers, scope, without = [] }: Props) {
   const revenue = readMoney(entries(ifComplete(goalRevenue)), REVENUE);
   const reading = readingMeasure(scope.schema);
   const goalTitle = goalName(goal);
+  const goals = hasSeveral(scope.site) ? "all goals of this name" : "the site’s first goal";
   const count = countOf(scope);
   const imported = sum(entries(answers["imported"]), IMPORTED_VIEWS);
   return (
@@ -80,7 +82,7 @@ export function Figures({ answers, scope, without = [] }: Props) {
         <Figure
           id="total-conversions"
           title={goalTitle}
-          hint="Conversions of the site’s first goal"
+          hint={`Conversions of ${goals}`}
           value={exact(figure(ifComplete(goal), CONVERSIONS))}
         >
           {scope.range.beside ? (
@@ -94,7 +96,7 @@ export function Figures({ answers, scope, without = [] }: Props) {
         <Figure
           id="total-revenue"
           title="Revenue"
-          hint="Revenue of the site’s first goal, less refunds"
+          hint={`Revenue of ${goals}, less refunds`}
           value={formatMoney(revenue)}
         />
       )}

@@ -11,6 +11,7 @@ import type { Scope } from "../queries";
 import { readerNotice, readerQueries } from "../queries/readers";
 import { avoidOldHours } from "../state/hooks";
 import { type ViewProps, useConnectionReport } from "./problems";
+import { hasSeveral } from "../state/groups";
 
 export interface ViewScreen<Settings = unknown> {
   answers: Answers;
@@ -67,7 +68,7 @@ export function useScreen<Settings extends { scope: Scope }>(
 /** A missing usual is told where it would stand, because all numbers are right without it. */
 function isReported(query: Query | undefined, answer: Answer): boolean {
   // After a restart only the last minutes are missing, and their figure says so. The cards of all sites do not.
-  if (["reading", "active"].includes(query?.measures[0] ?? "")) return query?.site === "*";
+  if (["reading", "active"].includes(query?.measures[0] ?? "")) return hasSeveral(query?.site ?? "");
   return !query?.isOptional || (!query.versus?.startsWith("usual") && completenessOf({ answer }).isTemporary);
 }
 

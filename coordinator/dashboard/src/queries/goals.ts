@@ -38,7 +38,13 @@ const OF_VISIT = new Map([
 function goalField(dimension: string, credit: Credit | undefined, schema: Schema): string | undefined {
   if (OF_STORY.includes(dimension)) return credit && (dimension === "url" ? credit : `${credit}.${dimension}`);
   if (dimension === "channel" && schema.dimensions.includes("visit_channel")) return "visit_channel";
+  // A link does not tell the cities of buyers.
+  if (IS_SHARED_PAGE && dimension === "city") return undefined;
   return OF_LINK.includes(dimension) ? undefined : (OF_VISIT.get(dimension) ?? dimension);
+}
+
+export function selectsPages(where: Scope["where"]): boolean {
+  return filtersOf(where).some(({ dimension }) => OF_STORY.includes(dimension));
 }
 
 /** Returns the dimensions whose filters mean nothing for conversions. */
@@ -70,7 +76,7 @@ export function revenueQuery({ groupBy = [], limit = 0, ...table }: Query, { dim
   return {
     ...table,
     measures: [REVENUE],
-    groupBy: [...groupBy.slice(0, 1), currency],
+    groupBy: [...groupBy.slice(0, groupBy[0] === "site" ? 2 : 1), currency],
     limit: Math.max(limit, ALL_URLS),
     isOptional: true,
   };
@@ -78,8 +84,8 @@ export function revenueQuery({ groupBy = [], limit = 0, ...table }: Query, { dim
 
 /** Returns the query for the site's goal beside other numbers, if it can follow their filters. */
 export function siteGoalQuery(scope: Scope, credit = siteCredit(scope.schema)): Query | undefined {
-  const { site, audience, schema } = scope;
-  if (IS_SHARED_PAGE || site === "*" || audience === "bots" || !schema.dimensions.includes(credit)) return undefined;
+  const { audience, schema } = scope;
+  if (IS_SHARED_PAGE || audience === "bots" || !schema.dimensions.includes(credit)) return undefined;
   if (ignoredFilters(scope, credit).length > 0) return undefined;
   return { ...conversionsQuery(scope, credit), everyMs: PANEL_MS, isOptional: true };
 }

@@ -19,6 +19,7 @@ import { PERIODS, type Range, STEP_SECONDS, isoTime } from "../state/ranges";
 import { IMPORTED_VIEWS } from "../state/schema";
 import { dateAfter, dateOf, startOfDay, stepStart } from "../state/zone";
 import { ALL_URLS, type Scope, TOP_URLS, countOf, countQuery, filtersOf, withFilters } from "./index";
+import { hasSeveral } from "../state/groups";
 
 const DAY = STEP_SECONDS["1d"];
 /** Pages of each side among which the top pages of both together are found. */
@@ -63,7 +64,9 @@ export function fitsImports(scope: Scope): boolean {
 /** Returns true if imported numbers fit a view. They have only whole days and pages. */
 export function canShowImports(scope: Scope): boolean {
   return (
-    scope.site !== "*" && fitsImports(scope) && filtersOf(scope.where).every(({ dimension }) => dimension === "url")
+    !hasSeveral(scope.site) &&
+    fitsImports(scope) &&
+    filtersOf(scope.where).every(({ dimension }) => dimension === "url")
   );
 }
 

@@ -4,6 +4,7 @@ import { type Entry, entries, text } from "../answers/answer";
 import type { Answer } from "../live";
 import type { Schema } from "../state/schema";
 import { publicationDay, publicationOf } from "../text/names";
+import { hasSeveral } from "../state/groups";
 
 export const TITLE = "url.title";
 export const BYLINE = ["title", "author", "section", "published_at"];
@@ -31,7 +32,7 @@ export function pageColumns(
   page = "url",
 ): string[] {
   const known = facts.filter((fact) => schema.dimensions.includes(fact));
-  return [...(site === "*" ? ["site"] : []), page, ...known.map((fact) => `${page}.${fact}`)];
+  return [...(hasSeveral(site) ? ["site"] : []), page, ...known.map((fact) => `${page}.${fact}`)];
 }
 
 export function pageOf(row: Entry): Page {

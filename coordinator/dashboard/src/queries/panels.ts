@@ -5,6 +5,7 @@
 import { READER_DIMENSIONS } from "../state/readers";
 import { ACCESS_LOG, type Schema, isAdHoc, isConversion } from "../state/schema";
 import type { Scope } from "./index";
+import { hasSeveral } from "../state/groups";
 
 export interface PanelChoice {
   name: string;
@@ -71,12 +72,12 @@ export function panelsOf(
       ? [
           ["bots", has(["browser"])],
           ["kinds", has(REQUESTS)],
-          ["sites", site === "*" ? ["site"] : []],
+          ["sites", hasSeveral(site) ? ["site"] : []],
           ["places", has(PLACES)],
         ]
       : [
           ["sources", has(SOURCES.map((name) => (known.includes(name) ? name : (STAND_INS.get(name) ?? name))))],
-          ["sites", site === "*" ? ["site"] : []],
+          ["sites", hasSeveral(site) ? ["site"] : []],
           ["content", content],
           ["own", isPage ? has(configured) : []],
           ["places", has(PLACES)],

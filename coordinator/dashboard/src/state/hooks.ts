@@ -8,11 +8,11 @@ import { DONE, poll } from "../live/poll";
 import { type Address, DEFAULT_RANGE, formatAddress, parseAddress } from "./address";
 import { type Today, todayOf } from "./ranges";
 import type { Schema } from "./schema";
-import { useSession } from "./session";
 import { setSiteZone } from "./zone";
 import { useChangeCount } from "./settings";
 import { answerOf } from "../live/change";
 import { type SiteKind, findSiteKind, recentStoriesQuery } from "./stories";
+import { hasSeveral, isList } from "./groups";
 
 /** Part of an address, or a function that returns it from the current address. */
 type AddressChange = Partial<Address> | ((address: Address) => Partial<Address>);
@@ -161,12 +161,6 @@ export function useSchema(): Schema | undefined {
   return schema;
 }
 
-/** Returns true if all sites can be seen together. Some people see single sites only. */
-export function useAllSites(): boolean {
-  const session = useSession();
-  return session !== undefined && session.state !== "signed_out" && session.allSites;
-}
-
 const ZONE_RETRY_MS = 5_000;
 const NEW_ZONE = "tidemark-new-zone";
 
@@ -204,7 +198,7 @@ export function useSiteFacts(
   useEffect(() => {
     if (site === "" || !schema) return undefined;
     const remember = (facts: SiteFacts) => setSites((sites) => ({ ...sites, [site]: facts }));
-    const calendar = listed.find((calendar) => [site, "*"].includes(calendar.site));
+    const calendar = listed.find((calendar) => [site, "*"].includes(calendar.site) && !isList(site));
     if (calendar) remember(calendar);
     let kind = own(sites, site)?.kind;
     async function renew(signal: AbortSignal, schema: Schema) {
@@ -256,7 +250,7 @@ export function useSites(wanted: string): Sites {
   const changes = useChangeCount();
   const latest = useRef(wanted);
   latest.current = wanted;
-  const hasWanted = (listed: string[]) => ["", "*", ...listed].includes(latest.current);
+  const hasWanted = (listed: string[]) => hasSeveral(latest.current) || ["", ...listed].includes(latest.current);
   useEffect(() => {
     return poll(async (signal) => {
       try {

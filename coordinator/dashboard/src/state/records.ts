@@ -1,9 +1,11 @@
 // Lookups in the settings of owners.
 
 import type { FixedSetting, OwnerRecord, RecordKind, Settings } from "../live/settings";
+import { splitSites } from "./groups";
 
-export function includesSite(sites: readonly string[] | undefined, site: string): boolean {
-  return sites?.some((listed) => listed === site || listed === "*") ?? false;
+/** Returns true if `sites` have a site, or each site of a list. */
+export function includesSite(sites: readonly string[] | undefined, wanted: string): boolean {
+  return splitSites(wanted).every((site) => sites?.some((listed) => listed === site || listed === "*"));
 }
 
 export function listRecords<Kind extends RecordKind>(settings: Settings | undefined, kind: Kind): OwnerRecord<Kind>[] {

@@ -11,7 +11,6 @@ export interface SignedIn {
   state: "signed_in";
   method: "token" | "oidc" | "proxy";
   name: string | null;
-  allSites: boolean;
 }
 
 export interface SignedOut {
@@ -27,13 +26,16 @@ export interface SignedOut {
 /** The page was opened through a shared link. */
 interface Shared {
   state: "shared";
-  allSites: false;
+  /** One site, or a list. */
   site: string;
   filters: Filter[];
+  /** True if the link also shows conversions, and what stands behind its views. */
+  goals: boolean;
+  basis: boolean;
 }
 
 /** A coordinator without tokens is open to everyone. */
-export type Session = SignedIn | SignedOut | Shared | { state: "open"; allSites: true };
+export type Session = SignedIn | SignedOut | Shared | { state: "open" };
 
 const RENEW_MS = 5 * 60_000;
 const RETRY_MS = 2_000;
@@ -88,7 +90,7 @@ export async function fetchSession(): Promise<Session | undefined> {
     // The session of a proxy has ended. The proxy shows its own sign-in only for a whole page.
     if (current !== undefined && (response.type === "opaqueredirect" || response.status === 401)) reloadSoon();
     // A proxy may hide the route.
-    if (response.status === 404) return { state: "open", allSites: true };
+    if (response.status === 404) return { state: "open" };
     return response.ok ? ((await response.json()) as Session) : undefined;
   } catch {
     return undefined;

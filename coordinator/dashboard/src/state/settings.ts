@@ -64,6 +64,13 @@ export function useIsEditor(site: string): boolean {
   return includesSite(useContext(Installation)?.editorOf, site) || isOpen;
 }
 
+/** Returns the sites of a list that the person may edit. */
+export function useEditedSites(sites: readonly string[]): readonly string[] {
+  const isOpen = useSession()?.state === "open";
+  const editorOf = useContext(Installation)?.editorOf;
+  return sites.filter((site) => isOpen || includesSite(editorOf, site));
+}
+
 /** Returns true for owners, and for tokens, whose scopes the page does not know. False for editors and viewers. */
 export function useIsOperator(): boolean {
   const session = useSession();

@@ -4,11 +4,24 @@ import { useMemo } from "preact/hooks";
 import { type Filters, toWhere } from "./address";
 import { useSession } from "./session";
 
-/** Returns the site and the filters of the link. The server adds the filters to every query. */
-export function useSharedLink(): { site: string; where: Filters } | undefined {
+export interface LinkScope {
+  /** One site, or a list. */
+  site: string;
+  /** The server adds these filters to every query. */
+  where: Filters;
+  showsGoals: boolean;
+  showsBasis: boolean;
+}
+
+export function useSharedLink(): LinkScope | undefined {
   const session = useSession();
-  return useMemo(
-    () => (session?.state === "shared" ? { site: session.site, where: toWhere(session.filters) } : undefined),
-    [session],
-  );
+  return useMemo(() => {
+    if (session?.state !== "shared") return undefined;
+    return {
+      site: session.site,
+      where: toWhere(session.filters),
+      showsGoals: session.goals,
+      showsBasis: session.basis,
+    };
+  }, [session]);
 }

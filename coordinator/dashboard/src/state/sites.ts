@@ -5,10 +5,9 @@ import { askOnce } from "../live";
 import { requestList } from "../live/site-list";
 import { type Schema, mainMeasure } from "./schema";
 import { useSharedLink } from "./shared-link";
+import { hasSeveral } from "./groups";
 
 const OF_LOAD_TEST = /^site-\d+\.[a-z\d-]+\.example$/;
-/** Most queries of a request. */
-const MAX_ASKED = 64;
 const TIMEOUT_MS = 3_000;
 
 /** Leaves out the sites of `tidemark loadgen`, unless there are no others. */
@@ -23,11 +22,9 @@ export function useBusiestSite(sites: readonly string[], schema: Schema | undefi
   const [first = ""] = sites;
   useEffect(() => {
     if (sites.length < 2 || !schema) return;
-    // A token for some sites may not ask for all.
-    const asked = sites.length > MAX_ASKED ? ["*"] : sites;
-    const day = { from: "-24h", groupBy: ["site"], limit: 10_000, measures: [mainMeasure(schema)] };
-    void askOnce(Object.fromEntries(asked.map((site) => [site, { ...day, site }])), TIMEOUT_MS)
-      .then((answers) => Object.values(answers).flatMap((answer) => answer?.rows ?? []))
+    const day = { site: "*", from: "-24h", groupBy: ["site"], limit: 10_000, measures: [mainMeasure(schema)] };
+    void askOnce({ day }, TIMEOUT_MS)
+      .then((answers) => answers["day"]?.rows ?? [])
       .catch(() => [])
       .then((rows) => {
         const ranked = rows.sort((a, b) => Number(b[1]) - Number(a[1])).map(([site]) => String(site));
@@ -42,7 +39,7 @@ export function useAdHocDimensions(site: string): [string[], () => void] {
   const [loaded, setLoaded] = useState({ site, names: [] as string[] });
   const isShared = useSharedLink() !== undefined;
   function load() {
-    if (isShared || site === "*") return;
+    if (isShared || hasSeveral(site)) return;
     // After a failure the menu has the dimensions of the schema, and asks again the next time.
     requestList<string>("dimensions", "GET", { site }).then(
       (names) => setLoaded({ site, names }),

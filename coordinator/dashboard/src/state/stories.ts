@@ -6,6 +6,7 @@
 
 import { type Answer, askOnce } from "../live";
 import { type Schema, mainMeasure } from "./schema";
+import { hasSeveral } from "./groups";
 
 /** A site with `bylines` has no stories, but pages by several authors. */
 export type SiteKind = "stories" | "bylines" | "plain";
@@ -21,7 +22,7 @@ function valuesQuery(site: string, schema: Schema, from: string, groupBy: string
 }
 
 export function recentStoriesQuery(site: string, schema: Schema) {
-  const signs = SIGNS.filter((sign) => site !== "*" && schema.dimensions.includes(sign));
+  const signs = SIGNS.filter((sign) => !hasSeveral(site) && schema.dimensions.includes(sign));
   return valuesQuery(site, schema, "-30m", signs.slice(0, 1));
 }
 
@@ -48,7 +49,7 @@ export async function findSiteKind(
   recent: Answer,
   known: SiteKind | undefined,
 ): Promise<SiteKind | undefined> {
-  if (site === "*" || countValues(recent) > 0) return "stories";
+  if (hasSeveral(site) || countValues(recent) > 0) return "stories";
   const signs = SIGNS.filter((sign) => schema.dimensions.includes(sign));
   if (known || signs.length === 0 || !recent.facts?.complete) return known;
   for (const from of ["-24h", "-30d"]) {

@@ -24,7 +24,7 @@ export function linkedPage(current: string, typed: string, sites: readonly strin
   if (!link) return undefined;
   const parents = sites.filter((name) => `.${link.site}`.endsWith(`.${name}`));
   const site = parents.sort((a, b) => b.length - a.length)[0] ?? current;
-  if (site === "*" || site === link.site) return { site, url: link.url };
+  if (site === "*" || site.includes(" ") || site === link.site) return { site, url: link.url };
   return {
     site,
     url: typedPage(

@@ -3,6 +3,8 @@
 //! The dashboard calls relative addresses, so each request has the secret without a cookie. Handlers get the path without the secret, and
 //! metrics and traces name only the pattern. Pages of the origins that a link names may call its routes, too.
 
+mod basis;
+
 use super::app_state::AppState;
 use super::pages;
 use crate::admission::Reader;
@@ -14,7 +16,7 @@ use axum::http::header::{
 };
 use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{Html, IntoResponse as _, Response};
-use axum::routing::any;
+use axum::routing::{any, get};
 use axum::{Json, Router};
 use serde_json::json;
 use std::sync::Arc;
@@ -53,7 +55,8 @@ struct Gateway {
 
 /// Adds the routes of shared links.
 pub(super) fn add_to(routes: Router, app: Arc<AppState>) -> Router {
-    routes.clone().route(&format!("{PREFIX}{{*link}}"), any(serve).with_state(Gateway { routes, app }))
+    let link_routes = routes.clone().route(basis::PATH, get(basis::get).with_state(Arc::clone(&app)));
+    routes.route(&format!("{PREFIX}{{*link}}"), any(serve).with_state(Gateway { routes: link_routes, app }))
 }
 
 async fn serve(State(gateway): State<Gateway>, mut request: Request) -> Response {
@@ -103,6 +106,8 @@ impl Gateway {
                 refuse(&request, Code::Unavailable, "the link cannot be checked: retry later")
             }
             ("/session", Ok(link)) if is_read => session(&link),
+            (basis::PATH, Ok(link)) if is_read && link.shows_basis => self.forward(link, request).await,
+            ("/v1/goals", Ok(link)) if is_read && link.shows_goals => self.forward(link, request).await,
             (path, Ok(link)) if SHARED_PATHS.contains(&path) => self.forward(link, request).await,
             _ => refuse(&request, Code::PermissionDenied, "a shared link does not show this: sign in"),
         }
@@ -148,7 +153,9 @@ fn refuse(request: &Request, code: Code, message: &str) -> Response {
 }
 
 fn session(link: &LinkGrant) -> Response {
-    let session = json!({ "state": "shared", "allSites": false, "site": link.site, "filters": link.filters });
+    let session = json!({
+        "state": "shared", "site": link.site, "filters": link.filters, "goals": link.shows_goals, "basis": link.shows_basis,
+    });
     Json(session).into_response()
 }
 

@@ -52,6 +52,7 @@ impl IntoIterator for Pairs {
 pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> Result<v1::Query, ApiError> {
     let mut query = v1::Query::default();
     let mut limit = String::new();
+    let mut limit_per_site = String::new();
     for (name, value) in pairs {
         match name.as_str() {
             "site" => set_once(&mut query.site, name, value)?,
@@ -65,12 +66,13 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
             "uncorrected" => query.uncorrected = parse_flag(&name, &value)?,
             "fill" => query.fill = Some(parse_flag(&name, &value)?),
             "limit" => set_once(&mut limit, name, value)?,
+            "limitPerSite" | "limit_per_site" => set_once(&mut limit_per_site, name, value)?,
             "measures" => query.measures.extend(split_measures(&value).map(str::to_owned)),
             "groupBy" | "group_by" => query.group_by.extend(list(&value)),
             "filter" => query.filters.push(filter(&value)?),
             _ => {
-                let parameter_names = "site, from, to, granularity, measures, groupBy, filter, orderBy, limit, versus, timezone, \
-                             weekStart, fill and uncorrected";
+                let parameter_names = "site, from, to, granularity, measures, groupBy, filter, orderBy, limit, limitPerSite, versus, \
+                             timezone, weekStart, fill and uncorrected";
                 return Err(ApiError::invalid_field(
                     name,
                     format!("is not a parameter: give {parameter_names}"),
@@ -81,13 +83,20 @@ pub(crate) fn parse_query(pairs: impl IntoIterator<Item = (String, String)>) -> 
     if !limit.is_empty() {
         query.limit = parse_limit(&limit)?;
     }
+    if !limit_per_site.is_empty() {
+        query.limit_per_site = parse_count("limitPerSite", &limit_per_site)?;
+    }
     Ok(query)
 }
 
 /// Parses a limit; 0 means the default, as in JSON. The largest one depends on the route.
 pub(super) fn parse_limit(text: &str) -> Result<u32, ApiError> {
+    parse_count("limit", text)
+}
+
+fn parse_count(field: &str, text: &str) -> Result<u32, ApiError> {
     text.parse().map_err(|_| {
-        ApiError::invalid_field("limit", format!("{} is not a whole number from 1 to 10000", quoted(text)))
+        ApiError::invalid_field(field, format!("{} is not a whole number from 1 to 10000", quoted(text)))
     })
 }
 
@@ -132,7 +141,7 @@ mod tests {
     fn every_field_of_the_body_is_a_parameter() {
         let query = query_of(
             "site=s.de&from=-1h&to=now&granularity=5m&measures=views,visitors&measures=load_ms.p95&groupBy=url,device\
-             &orderBy=views&limit=10&versus=7d&timezone=Asia/Tokyo&weekStart=sunday&fill=true&uncorrected=true",
+             &orderBy=views&limit=10&versus=7d&timezone=Asia/Tokyo&weekStart=sunday&fill=true&uncorrected=true&limitPerSite=2",
         );
         let expected = v1::Query {
             site: "s.de".into(),
@@ -149,6 +158,7 @@ mod tests {
             week_start: "sunday".into(),
             fill: Some(true),
             uncorrected: true,
+            limit_per_site: 2,
         };
         assert_eq!(query.unwrap(), expected);
     }

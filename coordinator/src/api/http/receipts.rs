@@ -64,7 +64,7 @@ pub(super) async fn get(
         }
     }
     // Site, range and permission follow the rules of queries.
-    let query = app.queries.parse(&wire).map_err(AnswerError::from)?;
+    let query = app.queries.parse(&*app.queries.restrict(&wire, &caller)?).map_err(AnswerError::from)?;
     app.queries.authorize(&query, &caller)?;
     if query.to.since(query.from) > Duration::from_secs(MAX_DAYS * 86_400) {
         return Err(ApiError::invalid_field("from", format!("is too early: give at most {MAX_DAYS} days")));

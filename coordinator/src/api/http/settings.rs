@@ -90,8 +90,9 @@ struct Draft {
 }
 
 impl Draft {
-    fn new(site: String, content: Content) -> Self {
-        Self { id: None, sites: vec![site], content: Some(content), reply: json!({}) }
+    fn new(sites: &str, content: Content) -> Self {
+        let sites = canonical::listed_sites(sites).map(str::to_owned).collect();
+        Self { id: None, sites, content: Some(content), reply: json!({}) }
     }
 }
 
@@ -164,6 +165,7 @@ async fn list(
             Some(Content::Site(_)) => exists && includes(&viewed, only_site(record)),
             Some(Content::Removal(_)) => includes(&viewed, only_site(record)),
             Some(Content::Correction(_) | Content::Import(_)) => exists && concerns_site(&record.sites),
+            Some(Content::View(_)) if !record.sites.iter().all(|site| includes(&viewed, site)) => false,
             Some(Content::Person(_)) if site.is_some() && includes(&owned, ALL_SITES) => true,
             _ => owns_site && concerns_site(&record.sites),
         };
@@ -182,7 +184,7 @@ async fn list(
             json["isCaller"] = (caller.holder().and_then(owner::person_id) == Some(&record.id)).into();
             if let Some(Content::Person(_)) = record.content {
                 let of_owned = followed.settings.in_effect().map(|(other, _)| other);
-                let of_owned = of_owned.filter(|other| includes(&owned, only_site(other)));
+                let of_owned = of_owned.filter(|other| other.sites.iter().all(|site| includes(&owned, site)));
                 json["made"] = of_owned
                     .clone()
                     .filter(|other| change::is_made_by(other, &record.id))

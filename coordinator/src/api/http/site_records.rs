@@ -1,6 +1,6 @@
 //! `GET`, `POST` and `DELETE` for the notes, goals, saved views and shared links of a site.
 //!
-//! Each reply has all records of its kind and site.
+//! Each reply has all records of its kind and site. A saved view and a link can belong to a list of sites.
 
 mod goals;
 mod notes;
@@ -23,9 +23,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::schema::MORE_PREFIX;
-use tidemark_model::data::web::canonical;
+use tidemark_model::data::web::canonical::{self, is_site_list, listed_sites};
 use tidemark_model::owner::{Role, view};
 use tidemark_proto::v1;
 use tidemark_server::access::token::Scope;
@@ -50,6 +51,22 @@ trait NewRecord: DeserializeOwned + Send + 'static {
     const EXAMPLE: &str;
     const REQUEST: Shape;
     const REPLY: Shape;
+    /// True if a record can belong to a list of sites.
+    const HAS_GROUPS: bool = false;
+
+    /// Returns the records of a site, of a list of sites, or of `*`.
+    fn list(
+        app: &AppState,
+        caller: &Caller,
+        sites: String,
+    ) -> impl Future<Output = Result<Value, ApiError>> + Send {
+        async move {
+            if sites == ALL_SITES || (is_site_list(&sites) && !Self::HAS_GROUPS) {
+                return Err(not_one_site());
+            }
+            Self::exchange(app, caller, sites, None, None).await
+        }
+    }
 
     fn check(self, app: &AppState, site: &str) -> Result<Self::Checked, ApiError>;
 
@@ -95,8 +112,9 @@ async fn get<R: NewRecord>(
     Extension(caller): Extension<Caller>,
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
-    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
-    R::exchange(&app, &caller, site, None, None).await.map(Json)
+    let typed = site_parameter(Pairs::of(&uri)?.into_iter().collect())?;
+    let sites = if typed == ALL_SITES { typed } else { permitted_sites(&typed, true, &caller)? };
+    R::list(&app, &caller, sites).await.map(Json)
 }
 
 async fn post<R: NewRecord>(
@@ -105,8 +123,10 @@ async fn post<R: NewRecord>(
     uri: Uri,
     body: RequestBody,
 ) -> Result<Json<Value>, ApiError> {
-    let site = permitted_site(Pairs::of(&uri)?.into_iter().collect(), &caller)?;
+    let site =
+        permitted_sites(&site_parameter(Pairs::of(&uri)?.into_iter().collect())?, R::HAS_GROUPS, &caller)?;
     caller.may_act(Role::Editor, &site)?;
+    view::check_sites(&site).map_err(AnswerError::from)?;
     let body = read_body_within(MAX_BODY_BYTES, body, BODY_TIMEOUT).await?;
     let record: R = serde_json::from_slice(&body)
         .map_err(|error| ApiError::invalid(format!("{error}: send a {} like {}", R::NOUN, R::EXAMPLE)))?;
@@ -121,7 +141,7 @@ async fn delete<R: NewRecord>(
     uri: Uri,
 ) -> Result<Json<Value>, ApiError> {
     let (ids, others): (Vec<_>, Vec<_>) = Pairs::of(&uri)?.into_iter().partition(|(name, _)| name == "id");
-    let site = permitted_site(others, &caller)?;
+    let site = permitted_sites(&site_parameter(others)?, R::HAS_GROUPS, &caller)?;
     caller.may_act(Role::Editor, &site)?;
     let [(_, id)] = ids.as_slice() else {
         return Err(ApiError::invalid_field("id", format!("is needed once: give the id of a {}", R::NOUN)));
@@ -130,20 +150,32 @@ async fn delete<R: NewRecord>(
 }
 
 /// Refuses a site that has no events, and was not added. Otherwise a token for all sites could fill the store with the records of made-up ones.
-pub(super) async fn check_known(app: &AppState, caller: &Caller, site: &str) -> Result<(), ApiError> {
-    let is_fixed =
-        app.fixed_settings.iter().any(|fixed| fixed.kind == FixedKind::Site && fixed.sites == [site]);
-    if is_fixed || app.queries.followed().settings.sites().any(|(added, _)| added == site) {
+pub(super) async fn check_known(app: &AppState, caller: &Caller, sites: &str) -> Result<(), ApiError> {
+    let followed = app.queries.followed();
+    let mut unknown = Vec::from_iter(listed_sites(sites));
+    unknown.retain(|&site| {
+        !app.fixed_settings.iter().any(|fixed| fixed.kind == FixedKind::Site && fixed.sites == [site])
+            && followed.settings.sites().all(|(added, _)| added != site)
+    });
+    if unknown.is_empty() {
         return Ok(());
     }
     let listing = list_sites(&app.peers, caller, Deadline::after(SITES_TIMEOUT)).await;
-    if listing.complete && listing.sites.iter().all(|listed| listed != site) {
-        return Err(ApiError::invalid_field("site", "has no events: check its spelling"));
+    match unknown.iter().find(|site| listing.complete && listing.sites.iter().all(|listed| listed != *site)) {
+        Some(site) if is_site_list(sites) => Err(ApiError::invalid_field(
+            "site",
+            format!("{} has no events: check its spelling", quoted(site)),
+        )),
+        Some(_) => Err(ApiError::invalid_field("site", "has no events: check its spelling")),
+        None => Ok(()),
     }
-    Ok(())
 }
 
 pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> Result<String, ApiError> {
+    permitted_sites(&site_parameter(pairs)?, false, caller)
+}
+
+fn site_parameter(pairs: Vec<(String, String)>) -> Result<String, ApiError> {
     let mut site = String::new();
     for (name, value) in pairs {
         if name != "site" {
@@ -151,10 +183,18 @@ pub(super) fn permitted_site(pairs: Vec<(String, String)>, caller: &Caller) -> R
         }
         set_once(&mut site, name, value)?;
     }
-    let invalid = |_| ApiError::invalid_field("site", "is not a site: give one, like example.com");
-    let site = canonical::site(&site).map_err(invalid)?.into_owned();
-    caller.may(Scope::Query, &site)?;
     Ok(site)
+}
+
+fn permitted_sites(typed: &str, may_be_list: bool, caller: &Caller) -> Result<String, ApiError> {
+    let sites = canonical::site_list(typed).ok().filter(|sites| may_be_list || !is_site_list(sites));
+    let sites = sites.ok_or_else(not_one_site)?;
+    caller.may(Scope::Query, &sites)?;
+    Ok(sites)
+}
+
+fn not_one_site() -> ApiError {
+    ApiError::invalid_field("site", "is not a site: give one, like example.com")
 }
 
 /// Checks the filters of a saved view or a link. People who may not see single events will read them, and query with them.

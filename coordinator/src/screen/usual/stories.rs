@@ -4,12 +4,13 @@
 
 use super::{ask_all, ask_basis};
 use crate::query::AnswerError;
+use crate::screen::sites::in_turns;
 use crate::screen::{Asker, Loaded, add_gaps, facts, is_lasting};
 use futures::future::{try_join_all, try_join3};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::usual::ages::{self, Ages, MAX_STORIES, Standing, ViewsQuery};
+use tidemark_model::usual::ages::{self, Ages, MAX_STORIES, Standings, ViewsQuery};
 use tidemark_model::usual::sample::{Sample, Story, outages};
 use tidemark_model::usual::{Completeness, Reason};
 use tidemark_proto::v1;
@@ -21,23 +22,46 @@ struct WithGaps<T> {
     gaps: Vec<v1::Facts>,
 }
 
-type Standings = HashMap<String, Vec<Standing>>;
+/// Each site needs a sample of its own stories.
+const MAX_JUDGED_SITES: usize = 20;
 
-/// Judges the stories among the pages of an answer.
+/// Judges the stories among the pages of an answer, each within its own site.
 pub(super) async fn judge(
     asker: &Asker,
     ages: &Ages<'_>,
     mut own: v1::Answer,
 ) -> Result<v1::Answer, AnswerError> {
-    let mut standings = Standings::with_capacity(own.rows.len());
+    let mut by_site = HashMap::new();
     if ages.obstacle.is_some() {
-        return Ok(ages.finish(own, &standings));
+        return Ok(ages.finish(own, &by_site));
     }
-    let urls = ages.pages(&own);
+    let mut sites = ages.pages_by_site(&own);
+    for (site, urls) in sites.split_off(sites.len().min(MAX_JUDGED_SITES)) {
+        let standings = urls.into_iter().map(|url| (url, vec![Reason::TooManyRows.into()]));
+        by_site.insert(site.site().to_owned(), standings.collect());
+    }
+    let is_complete = Completeness::from(&own) == Completeness::Complete;
+    let judged =
+        in_turns(sites.iter().map(|(site, urls)| judge_site(asker, site, urls, is_complete))).await?;
+    for ((site, _), WithGaps { value, gaps }) in sites.iter().zip(judged) {
+        by_site.insert(site.site().to_owned(), value);
+        for gap in &gaps {
+            add_gaps(&mut own, gap);
+        }
+    }
+    Ok(ages.finish(own, &by_site))
+}
+
+async fn judge_site(
+    asker: &Asker,
+    ages: &Ages<'_>,
+    urls: &[String],
+    has_all_views: bool,
+) -> Result<WithGaps<Standings>, AnswerError> {
+    let mut standings = Standings::with_capacity(urls.len());
     let urls: Vec<&str> = urls.iter().map(String::as_str).collect();
     let pages = facts::for_list(asker, ages.site(), &urls, &Story::FACTS).await?;
-    pages.add_gaps_to(&mut own);
-    let is_complete = Completeness::from(&own) == Completeness::Complete;
+    let is_complete = has_all_views && pages.gaps.iter().all(|facts| facts.complete);
     let zone = asker.calendar(ages.site()).timezone;
     let mut selected = Vec::new();
     for url in urls {
@@ -54,10 +78,7 @@ pub(super) async fn judge(
         };
         standings.insert(url.to_owned(), vec![reason.into()]);
     }
-    let WithGaps { value: mut stories, gaps } = place(asker, ages, selected).await?;
-    for gap in &gaps {
-        add_gaps(&mut own, gap);
-    }
+    let WithGaps { value: mut stories, mut gaps } = place(asker, ages, selected).await?;
     stories.retain(|story| {
         let obstacle = if gaps.is_empty() { ages.story_obstacle(story) } else { Some(Reason::Incomplete) };
         standings.extend(obstacle.map(|reason| (story.url.clone(), vec![reason.into()])));
@@ -67,11 +88,9 @@ pub(super) async fn judge(
         by_day(stories).into_iter().map(|(day, stories)| judge_day(asker, ages, day, stories)).collect();
     for judged in try_join_all(judging).await? {
         standings.extend(judged.value);
-        for gap in &judged.gaps {
-            add_gaps(&mut own, gap);
-        }
+        gaps.extend(judged.gaps);
     }
-    Ok(ages.finish(own, &standings))
+    Ok(WithGaps { value: standings, gaps: [pages.gaps, gaps].concat() })
 }
 
 fn by_day(stories: Vec<Story>) -> BTreeMap<EventTime, Vec<Story>> {

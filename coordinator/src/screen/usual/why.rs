@@ -1,14 +1,18 @@
 //! Asks for the lists from which [the model](tidemark_model::usual::why) finds the reason for an unusual count.
 
 use crate::query::{AnswerError, link_scope};
+use crate::screen::sites::in_turns;
 use crate::screen::{Asker, Loaded, facts, goals};
-use futures::future::{try_join, try_join_all};
-use tidemark_model::data::calendar::ALL_SITES;
+use futures::future::{BoxFuture, try_join, try_join_all};
 use tidemark_model::pages::Fact;
+use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_model::usual::Completeness;
-use tidemark_model::usual::why::{Change, Unusual, has_names};
+use tidemark_model::usual::why::{Change, Unusual, has_names, unusual_sites};
 use tidemark_proto::v1;
+
+/// A reason takes about 35 queries.
+const MAX_EXPLAINED_SITES: usize = 20;
 
 /// A list is missing. It might have the culprit, so the others prove nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,7 +46,7 @@ pub(super) async fn explain(
     let finding = Box::pin(async {
         // The usual grows with time, so a reason does not last as long as the events of its range.
         Ok(Loaded {
-            value: find(&asker.unrepeated(), query.site.name(), unusual).await,
+            value: find(&asker.unrepeated(), query.site.only(), unusual).await,
             bytes: 0,
             is_lasting: false,
         })
@@ -60,7 +64,39 @@ pub(super) async fn explain(
     Ok(())
 }
 
-async fn find(asker: &Asker, site: &str, unusual: &Unusual<'_>) -> Result<v1::Why, Unknown> {
+/// Adds the reasons of the unusual sites to an answer with one row a site.
+pub(super) async fn explain_sites(
+    asker: &Asker,
+    plan: &Plan,
+    answer: &mut v1::Answer,
+) -> Result<(), AnswerError> {
+    let mut sites = Vec::from_iter(unusual_sites(answer).into_iter().map(str::to_owned));
+    let facts = answer.facts.get_or_insert_default();
+    if sites.len() > MAX_EXPLAINED_SITES {
+        sites.truncate(MAX_EXPLAINED_SITES);
+        facts
+            .hints
+            .push(format!("Only the {MAX_EXPLAINED_SITES} sites with the largest differences have reasons."));
+    }
+    let mut plans = Vec::new();
+    for site in &sites {
+        plans.push(asker.plan(&v1::Query { group_by: Vec::new(), ..plan.for_sites(site) })?);
+    }
+    let totals = in_turns(plans.iter().map(|plan| ask_total(asker, plan))).await?;
+    for (site, total) in sites.into_iter().zip(totals) {
+        let v1::Facts { why, hints, .. } = total.facts.unwrap_or_default();
+        facts.why.extend(why.into_iter().map(|why| v1::Why { site: site.clone(), ..why }));
+        facts.hints.extend(hints.iter().map(|hint| format!("{site}: {hint}")));
+    }
+    Ok(())
+}
+
+/// Boxed, because the layer calls itself.
+fn ask_total<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
+    Box::pin(super::answer(asker, plan))
+}
+
+async fn find(asker: &Asker, site: Option<&str>, unusual: &Unusual<'_>) -> Result<v1::Why, Unknown> {
     // A link may not learn the time of a single view.
     if unusual.has_fallen()
         && !asker.job().is_for_link()
@@ -72,7 +108,7 @@ async fn find(asker: &Asker, site: &str, unusual: &Unusual<'_>) -> Result<v1::Wh
     let changes: Vec<Change> = try_join_all(listing).await?.into_iter().flatten().collect();
     let overlap = optional(ask_all(asker, unusual.overlap_queries(&changes)).await)?;
     let mut culprits = unusual.culprits(&changes, &overlap);
-    if let Some(page) = culprits.last_mut().filter(|culprit| site != ALL_SITES && unusual.is_page(culprit)) {
+    if let Some((site, page)) = site.zip(culprits.last_mut().filter(|culprit| unusual.is_page(culprit))) {
         let pages = facts::lookup(asker, site, &[&page.value], &[Fact::Title]).await?;
         if let Some(title) = pages
             .by_url

@@ -13,6 +13,7 @@ use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::digits::thousands;
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_proto::v1;
 
 /// Incidents in the text, and in the JSON of a message. Further ones are only counted.
@@ -153,7 +154,11 @@ fn time_of_day(time: EventTime, calendar: &Calendar) -> String {
 }
 
 pub(crate) fn site_name(site: &str) -> String {
-    if site == ALL_SITES { "All sites".to_owned() } else { printable("site", site) }
+    match listed_sites(site).count() {
+        1 if site == ALL_SITES => "All sites".to_owned(),
+        1 => printable("site", site),
+        count => format!("{count} sites"),
+    }
 }
 
 /// Returns a value of a dimension in one line of limited length.

@@ -2,10 +2,10 @@
 //!
 //! The last story of a visit gets the credit. A site without stories, such as a shop, credits the first page.
 
-use super::read::ask_versus;
-use super::{Compared, Usual};
+use super::read::{ask_versus, listed_pages, page_list};
+use super::{Compared, ListedPage, Usual};
 use crate::config::VIEWS;
-use crate::reading::pages::{self, PUBLISHED_AT, TITLE};
+use crate::reading::pages::{PUBLISHED_AT, TITLE};
 use crate::reading::rows::has_value;
 use crate::reading::views::ReadError;
 use serde_json::{Value, json};
@@ -33,8 +33,8 @@ pub(super) struct GoalSummary {
     pub(super) total: Compared,
     /// The currency with most conversions first; `None` if data is missing.
     pub(super) revenue: Option<Vec<Money>>,
-    pub(super) stories: Vec<WinningPage>,
-    pub(super) first_pages: Vec<WinningPage>,
+    pub(super) stories: Vec<ListedPage>,
+    pub(super) first_pages: Vec<ListedPage>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,13 +42,6 @@ pub(super) struct Money {
     pub(super) currency: String,
     /// In the smallest unit of the currency.
     pub(super) amount: i128,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct WinningPage {
-    pub(super) url: String,
-    pub(super) headline: Option<String>,
-    pub(super) conversions: u64,
 }
 
 impl GoalSummary {
@@ -87,8 +80,8 @@ impl GoalSummary {
                 .map(|money| json!({ "currency": money.currency, "amount": money.amount }))
                 .collect()
         });
-        let [stories, first_pages] = [&self.stories, &self.first_pages]
-            .map(|pages| pages.iter().map(WinningPage::details).collect::<Value>());
+        let [stories, first_pages] =
+            [&self.stories, &self.first_pages].map(|pages| pages.iter().map(page_details).collect::<Value>());
         json!({
             "name": total.name, "conversions": total.value, "usual": total.median(), "verdict": total.verdict(),
             "revenue": revenue, "stories": stories, "firstPages": first_pages,
@@ -96,10 +89,8 @@ impl GoalSummary {
     }
 }
 
-impl WinningPage {
-    fn details(&self) -> Value {
-        json!({ "url": self.url, "title": self.headline, "conversions": self.conversions })
-    }
+fn page_details(page: &ListedPage) -> Value {
+    json!({ "url": page.url, "title": page.headline, "conversions": page.count })
 }
 
 async fn revenue(api: &CoordinatorApi, goal: &v1::Query) -> Result<Vec<Money>, ReadError> {
@@ -113,25 +104,13 @@ async fn revenue(api: &CoordinatorApi, goal: &v1::Query) -> Result<Vec<Money>, R
 }
 
 /// Returns the pages in the dimension `credit` that have most conversions.
-async fn winners(
-    api: &CoordinatorApi,
-    goal: &v1::Query,
-    credit: &str,
-) -> Result<Vec<WinningPage>, ReadError> {
+async fn winners(api: &CoordinatorApi, goal: &v1::Query, credit: &str) -> Result<Vec<ListedPage>, ReadError> {
     if [credit, TITLE].iter().any(|name| api.schema().dimension_index(name).is_none()) {
         return Ok(Vec::new());
     }
-    let headline = format!("{credit}.{TITLE}");
-    let mut query =
-        v1::Query { group_by: vec![credit.to_owned(), headline.clone()], limit: WINNERS, ..goal.clone() };
+    let mut query = page_list(api, goal, credit, CONVERSIONS, WINNERS);
     query.filters.push(has_value(credit));
-    let rows = ask_versus(api, &query, "").await?;
-    let winners = rows.iter().map(|row| WinningPage {
-        url: row.text(credit).to_owned(),
-        headline: pages::headline(row.text(&headline)),
-        conversions: row.count(CONVERSIONS),
-    });
-    Ok(winners.collect())
+    Ok(listed_pages(&ask_versus(api, &query, "").await?, credit, CONVERSIONS))
 }
 
 async fn lacks_stories(api: &CoordinatorApi, site: &str) -> bool {

@@ -1,12 +1,12 @@
 //! Days of a summary that another product has counted. They end at the first own view, so no day counts twice.
 
+use super::has_several;
 use super::read::{TOP, ask_versus};
 use crate::config::VIEWS;
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::views::ReadError;
 use serde_json::{Value, json};
 use tidemark_coordinator::CoordinatorApi;
-use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::web::canonical::NO_PAGE;
 use tidemark_model::owner::import::IMPORTED_VIEWS;
 use tidemark_proto::v1;
@@ -33,7 +33,7 @@ impl PeriodViews {
         let days = ask_versus(api, &v1::Query { granularity: "1d".to_owned(), ..period.clone() }, "").await?;
         let first_own = days.iter().find(|day| day.count(VIEWS) > 0);
         // Sites begin to count on different days.
-        let counted = days.iter().take_while(|day| period.site == ALL_SITES || day.count(VIEWS) == 0);
+        let counted = days.iter().take_while(|day| has_several(&period.site) || day.count(VIEWS) == 0);
         Ok(Self {
             own: days.iter().map(|day| day.count(VIEWS)).sum(),
             imported: counted.map(|day| day.count(IMPORTED_VIEWS)).sum(),
@@ -43,7 +43,7 @@ impl PeriodViews {
 }
 
 impl ImportedDays {
-    /// Returns `None` if neither the period nor the one that it is compared with has imported days. For all sites, the result has no numbers.
+    /// Returns `None` if neither the period nor the one that it is compared with has imported days. For several sites, the result has no numbers.
     pub(super) async fn read(
         api: &CoordinatorApi,
         totals: &v1::Query,
@@ -68,7 +68,7 @@ impl ImportedDays {
             earlier.filter(|views| views.imported > 0).map(|views| views.own + views.imported);
         if current.imported == 0 && earlier_total.is_none() {
             return Ok(None);
-        } else if query.site == ALL_SITES {
+        } else if has_several(&query.site) {
             return Ok(Some(Self::default()));
         }
         let mut pages = Vec::new();

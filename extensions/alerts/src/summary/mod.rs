@@ -1,4 +1,4 @@
-//! Daily, weekly and monthly summaries of a site.
+//! Daily, weekly and monthly summaries of a site, or of several.
 //!
 //! ```text
 //! read --> Summary --> wording --> forms: text, HTML, Slack
@@ -25,6 +25,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 use tidemark_model::data::calendar::{ALL_SITES, Calendar};
 use tidemark_model::data::time::EventTime;
+use tidemark_model::data::web::canonical::is_site_list;
 use tidemark_model::owner::view::condition;
 use tidemark_model::usual::Verdict;
 use tidemark_proto::v1;
@@ -42,6 +43,8 @@ pub(crate) struct Summary {
     totals: Vec<Compared>,
     /// Most viewed pages, or sites.
     top: Vec<TopEntry>,
+    /// Most viewed pages of a list of sites.
+    pages: Vec<ListedPage>,
     /// `None` if the site has no goal, or its numbers are incomplete.
     goal: Option<GoalSummary>,
     /// Reasons for unusual views and conversions.
@@ -92,6 +95,15 @@ struct TopEntry {
     headline: Option<String>,
     /// Median of earlier weeks. A story has it too, although its verdict is by age.
     median: Option<u64>,
+}
+
+/// Page with its views or conversions.
+#[derive(Clone, Debug)]
+struct ListedPage {
+    site: String,
+    url: String,
+    headline: Option<String>,
+    count: u64,
 }
 
 /// Reason to send a summary.
@@ -200,7 +212,7 @@ impl Summary {
 
     /// Returns the address of a page, or that of the numbers of a site.
     fn entry_link(&self, name: &str, dashboard: Option<&Url>) -> Option<Url> {
-        if self.site == ALL_SITES {
+        if has_several(&self.site) {
             dashboard.map(|dashboard| self.dashboard_link(dashboard, name))
         } else {
             pages::link(&self.site, name)
@@ -210,5 +222,10 @@ impl Summary {
 
 /// Returns the dimension of the list in a summary.
 fn group(site: &str) -> &'static str {
-    if site == ALL_SITES { "site" } else { "url" }
+    if has_several(site) { "site" } else { "url" }
+}
+
+/// Returns true for `*`, and for a list of sites.
+fn has_several(sites: &str) -> bool {
+    sites == ALL_SITES || is_site_list(sites)
 }

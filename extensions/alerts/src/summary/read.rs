@@ -5,16 +5,17 @@
 use super::goal::GoalSummary;
 use super::imported::ImportedDays;
 use super::{Compared, Summary, TopEntry, Usual, group};
+use super::{ListedPage, has_several};
 use crate::config::{VIEWS, VISITORS};
 use crate::detection::summary::{SummaryInterval, SummaryPeriod};
 use crate::reading::pages::{self, HEADLINE, TITLE};
 use crate::reading::rows::{Row, Rows, corrections};
 use crate::reading::views::ReadError;
 use crate::reading::why;
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use std::cmp::Reverse;
 use tidemark_coordinator::{AnswerError, CoordinatorApi};
-use tidemark_model::data::calendar::ALL_SITES;
+use tidemark_model::data::web::canonical::is_site_list;
 use tidemark_model::data::web::visits::VISIT_SOURCE;
 use tidemark_model::query::MAX_LIMIT;
 use tidemark_model::query::condition::filter_by;
@@ -51,11 +52,14 @@ impl Summary {
             ..v1::Query::default()
         };
         let mut list = views_by(&query, group(site), TOP);
-        if site != ALL_SITES && api.schema().dimension_index(TITLE).is_some() {
+        if !has_several(site) && api.schema().dimension_index(TITLE).is_some() {
             list.group_by.push(HEADLINE.to_owned());
         }
         let totals = Rows::read(api, &query).await?;
         let top = Rows::read(api, &list).await?;
+        let by_page = is_site_list(site).then(|| page_list(api, &query, "url", VIEWS, TOP));
+        let by_page =
+            OptionFuture::from(by_page.as_ref().map(|list| Rows::read(api, list))).await.transpose()?;
         let goal = GoalSummary::read(api, &query).await.unwrap_or_else(|error| {
             tracing::warn!(site, %error, "cannot read the goal for a summary");
             None
@@ -74,12 +78,16 @@ impl Summary {
             period,
             totals: query.measures.iter().map(|name| Compared::new(name, totals.total(name))).collect(),
             top: entries.collect(),
+            pages: by_page.iter().flat_map(|rows| listed_pages(rows, "url", VIEWS)).collect(),
             goal,
             reasons: Vec::new(),
             changes: Vec::new(),
             weeks: None,
             is_earlier_counted: false,
-            is_complete: totals.is_complete() && top.is_complete() && imported.is_ok(),
+            is_complete: totals.is_complete()
+                && top.is_complete()
+                && by_page.iter().all(Rows::is_complete)
+                && imported.is_ok(),
             imported: imported.unwrap_or_default(),
             corrections: corrections(&top.0).collect(),
         };
@@ -197,6 +205,30 @@ impl Usual {
             story_views: row.number(story_views),
         })
     }
+}
+
+/// Returns the query for the first pages in a field, with their sites and headlines.
+pub(super) fn page_list(
+    api: &CoordinatorApi,
+    totals: &v1::Query,
+    field: &str,
+    measure: &str,
+    limit: u32,
+) -> v1::Query {
+    let mut group_by = vec!["site".to_owned(), field.to_owned()];
+    group_by.extend(api.schema().dimension_index(TITLE).map(|_| format!("{field}.{TITLE}")));
+    v1::Query { measures: vec![measure.to_owned()], group_by, limit, ..totals.clone() }
+}
+
+/// Reads the answer to a [`page_list`].
+pub(super) fn listed_pages(rows: &Rows, field: &str, measure: &str) -> Vec<ListedPage> {
+    let pages = rows.iter().filter(|row| row.count(measure) > 0).map(|row| ListedPage {
+        site: row.text("site").to_owned(),
+        url: row.text(field).to_owned(),
+        headline: pages::headline(row.text(&format!("{field}.{TITLE}"))),
+        count: row.count(measure),
+    });
+    pages.collect()
 }
 
 fn views_by(totals: &v1::Query, field: &str, limit: u32) -> v1::Query {

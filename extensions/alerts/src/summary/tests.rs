@@ -24,6 +24,7 @@ fn monday(usual: Option<Usual>) -> Summary {
         median: None,
     };
     Summary {
+        pages: Vec::new(),
         site: "example.com".to_owned(),
         view: v1::SavedView::default(),
         calendar: Calendar::default(),

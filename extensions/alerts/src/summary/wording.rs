@@ -2,13 +2,12 @@
 
 use super::goal::Money;
 use super::imported::ImportedDays;
-use super::{Compared, Summary, group};
+use super::{Compared, ListedPage, Summary, group, has_several};
 use crate::delivery::message::{printable, site_name};
 use crate::detection::summary::SummaryInterval;
-use crate::reading::why;
+use crate::reading::{pages, why};
 use jiff::civil::Date;
 use reqwest::Url;
-use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::digits::{currency_decimals, thousands};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::{MIN_WEEKS, Verdict};
@@ -86,7 +85,7 @@ impl Wording {
             },
         };
         let mut totals: Vec<Line> = summary.totals.iter().map(total).collect();
-        if let Some(imported) = summary.imported.as_ref().filter(|_| summary.site != ALL_SITES) {
+        if let Some(imported) = summary.imported.as_ref().filter(|_| !has_several(&summary.site)) {
             include_imported(&mut totals, summary, imported);
         }
         let caveat = if summary.is_complete { "" } else { " (incomplete)" };
@@ -127,7 +126,7 @@ fn include_imported(totals: &mut Vec<Line>, summary: &Summary, imported: &Import
 }
 
 fn imported_remark(summary: &Summary) -> Option<String> {
-    let remark = if summary.site == ALL_SITES {
+    let remark = if has_several(&summary.site) {
         "Imported days are not included. The summary of each site has them."
     } else {
         "The totals of views include imported days. Visitors, goals and the usual do not."
@@ -144,15 +143,19 @@ fn lists(summary: &Summary, dashboard: Option<&Url>) -> Vec<List> {
     };
     let top = summary.top.iter().map(|entry| {
         let name = &entry.views.name;
-        let label = page_label(summary, name, entry.headline.as_deref());
+        let label = page_label(group(&summary.site), name, entry.headline.as_deref());
         line(label, summary.entry_link(name, dashboard), &entry.views)
     });
     let imported = summary.imported.iter().flat_map(|imported| &imported.pages).map(|(url, views)| {
         line(printable("url", url), summary.entry_link(url, dashboard), &Compared::new(url, *views))
     });
-    let heading = if summary.site == ALL_SITES { "Sites" } else { "Most read" };
+    let heading = if has_several(&summary.site) { "Sites" } else { "Most read" };
     let lists = [
         List { heading, lines: top.collect() },
+        List {
+            heading: "Most read",
+            lines: summary.pages.iter().map(|page| page_line(summary, page, "views")).collect(),
+        },
         List { heading: "Most read on imported days", lines: imported.collect() },
         List { heading: "Goal", lines: goal_lines(summary) },
     ];
@@ -172,22 +175,33 @@ fn goal_lines(summary: &Summary) -> Vec<Line> {
     }
     for (credit, pages) in [("Won by", &goal.stories), ("First page", &goal.first_pages)] {
         for page in pages {
-            lines.push(Line {
-                label: format!("{credit} “{}”", page_label(summary, &page.url, page.headline.as_deref())),
-                link: summary.entry_link(&page.url, None),
-                amount: amount(page.conversions, "conversions"),
-                comparison: None,
-            });
+            let line = page_line(summary, page, "conversions");
+            let label = page_label("url", &page.url, page.headline.as_deref());
+            lines.push(Line { label: on_site(summary, page, format!("{credit} “{label}”")), ..line });
         }
     }
     lines
 }
 
-fn page_label(summary: &Summary, name: &str, headline: Option<&str>) -> String {
+fn page_line(summary: &Summary, page: &ListedPage, unit: &str) -> Line {
+    Line {
+        label: on_site(summary, page, page_label("url", &page.url, page.headline.as_deref())),
+        link: pages::link(&page.site, &page.url),
+        amount: amount(page.count, unit),
+        comparison: None,
+    }
+}
+
+/// Adds the site of a page to its label, if the summary has several.
+fn on_site(summary: &Summary, page: &ListedPage, label: String) -> String {
+    if has_several(&summary.site) { format!("{label} ({})", site_name(&page.site)) } else { label }
+}
+
+fn page_label(field: &str, name: &str, headline: Option<&str>) -> String {
     match headline {
         _ if name == "/" => "Homepage".to_owned(),
         Some(headline) => headline.to_owned(),
-        None => printable(group(&summary.site), name),
+        None => printable(field, name),
     }
 }
 

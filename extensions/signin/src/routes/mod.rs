@@ -22,7 +22,6 @@ const SESSION: Shape = Object(
         Field::required("state", Choice(&["open", "signed_in", "signed_out"])),
         Field::optional("method", Choice(&["token", "oidc", "proxy"])),
         Field::optional("name", Shape::TEXT_OR_NULL),
-        Field::optional("allSites", Boolean),
         Field::optional("problem", Shape::TEXT_OR_NULL),
         Field::optional("signInUrl", Shape::TEXT_OR_NULL),
         Field::optional("canResume", Boolean),

@@ -31,7 +31,7 @@ pub(super) async fn get(
 ) -> Result<(HeaderMap, Json<Value>), ApiError> {
     let mut headers = uncached();
     if authenticator.tokens.is_open() {
-        return Ok((headers, Json(json!({ "state": "open", "allSites": true }))));
+        return Ok((headers, Json(json!({ "state": "open" }))));
     }
     let person = match authenticator.identify(&request) {
         Ok(person) => person,
@@ -42,7 +42,7 @@ pub(super) async fn get(
         Some(Credential::Account(_)) => "oidc",
         None => "proxy",
     };
-    let state = json!({ "state": "signed_in", "method": method, "name": person.name, "allSites": person.sees_all_sites() });
+    let state = json!({ "state": "signed_in", "method": method, "name": person.name });
     if let Some(session) = person.session.filter(|_| origin::is_trusted(&request)) {
         authenticator.renew(&mut headers, session)?;
     }

@@ -467,10 +467,7 @@ async fn an_account_follows_the_table_and_only_the_provider_renews_it() {
     let coordinator = cluster.start(config.clone());
     let cookie = coordinator.account_cookie("Ann", &["editors"]);
     let reply = coordinator.send("GET /session", &[("cookie", &cookie)]).await;
-    assert_eq!(
-        reply.body,
-        json!({ "state": "signed_in", "method": "oidc", "name": "Ann", "allSites": false })
-    );
+    assert_eq!(reply.body, json!({ "state": "signed_in", "method": "oidc", "name": "Ann" }));
     assert!(!reply.headers.contains_key(SET_COOKIE));
 
     let without_group = cluster.start(SignInConfig { groups: BTreeMap::new(), ..config });

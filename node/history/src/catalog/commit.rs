@@ -16,7 +16,7 @@ use tidemark_model::data::blocks::block::BlockId;
 use tidemark_model::data::blocks::coverage::Coverage;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::time::BucketStart;
-use tidemark_model::data::web::canonical::site_name;
+use tidemark_model::data::web::canonical::{self, site_name};
 use tidemark_proto::v1;
 
 /// Number of sites up to which a record lists them.
@@ -111,6 +111,15 @@ impl CommitRecord {
         let &v1::SiteRange { size_bytes, rows, checksum, footer_bytes, footer_checksum, .. } =
             ranges.iter().rfind(|range| *range.first_site <= *site)?;
         Some(v1::Segment { size_bytes, rows, checksum, footer_bytes, footer_checksum, ..table })
+    }
+
+    /// Does the same for a list of sites. Neighbours share a range, which comes once.
+    pub fn queried_for_each(&self, sites: Option<&str>) -> Vec<v1::Segment> {
+        let Some(sites) = sites else { return Vec::from_iter(self.queried_for(None)) };
+        let mut ranges =
+            Vec::from_iter(canonical::listed_sites(sites).filter_map(|site| self.queried_for(Some(site))));
+        ranges.dedup();
+        ranges
     }
 
     /// Returns the segment with the raw events: the same table, once the day is converted.

@@ -10,7 +10,7 @@ use crate::store::paths::{BucketSegment, ObjectPath};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use tidemark_model::data::time::{BucketStart, EventTime};
-use tidemark_model::data::web::canonical::site_name;
+use tidemark_model::data::web::canonical::{listed_sites, site_name};
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,6 +34,22 @@ impl SiteHash {
 
     pub(crate) const fn lane(self) -> u32 {
         (self.0 % u16::BITS as u64) as u32
+    }
+}
+
+/// Hashes of the sites of a list, or of all sites.
+#[derive(Debug)]
+pub struct SiteHashes(Option<Vec<SiteHash>>);
+
+impl SiteHashes {
+    /// `None` stands for all sites.
+    pub fn new(sites: Option<&str>) -> Self {
+        Self(sites.map(|sites| listed_sites(sites).map(SiteHash::new).collect()))
+    }
+
+    /// Returns false if a table has none of the sites.
+    pub fn may_be_in(&self, table: &v1::Segment) -> bool {
+        self.0.as_ref().is_none_or(|sites| sites.iter().any(|site| site.may_be_in(table)))
     }
 }
 

@@ -10,7 +10,7 @@ use tidemark_model::data::time::BucketStart;
 /// Rows and columns that a query needs of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanRequest {
-    /// Only this site; all sites if not set.
+    /// Only this site, or this list of sites; all sites if not set.
     pub site: Option<String>,
     /// Only these URLs; all URLs if not set. Facts have no URL, so they are always included.
     pub urls: Option<UrlList>,

@@ -190,14 +190,14 @@ impl Inner {
         let ranges: Vec<_> = ranges_of(&query).collect();
         let asked: Vec<ShardId> = shards.iter().map(ShardReader::id).collect();
         let at_risk = Vec::from_iter(imported_days::ranges_at_risk(&query));
-        let gaps = self.gaps(routing, query.site.only(), &asked, &at_risk);
+        let gaps = self.gaps(routing, query.site.listed(), &asked, &at_risk);
         if let Some(order) = &request.derived_order {
             query.set_derived_order(order);
         }
         query.stored_urls = StoredUrls::from_wire(request.stored_urls);
         let keep_params = self.keep_params.clone();
         let job =
-            self.queries.budgets.start_within(call, JobOwner::new(query.site.only(), request.is_for_link));
+            self.queries.budgets.start_within(call, JobOwner::new(query.site.listed(), request.is_for_link));
         let filters = job.reserve(QUERY_COPIES * request_bytes)?;
         let matching = job.run_sized(wire.encoded_len(), move || (query.match_urls(&keep_params), query));
         let (removes_parameters, mut query) = matching.await?;

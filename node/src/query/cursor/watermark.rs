@@ -14,6 +14,7 @@ use std::time::Duration;
 use tidemark_model::data::blocks::sharding::ShardId;
 use tidemark_model::data::frames::frame::{Frame, FramePosition};
 use tidemark_model::data::time::{BucketStart, EventTime};
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_server::work::cache::Cache;
 use tokio::time::Instant;
 
@@ -21,6 +22,8 @@ use tokio::time::Instant;
 const KEPT_FOR: Duration = Duration::from_secs(30);
 /// Most shards and buckets in all kept watermarks. Each takes up to a kilobyte.
 const MAX_KEPT_MARKS: usize = 16_384;
+/// Sites of a list whose positions fit into that kilobyte.
+const SITES_PER_MARK: usize = 8;
 
 /// Positions of a shard's buckets. One that only the journal has is without a position.
 pub(crate) type ShardMark = BTreeMap<BucketStart, Option<FramePosition>>;
@@ -138,7 +141,8 @@ impl KeptList {
             *mark = Arc::clone(kept.watermark.shards.entry(*shard).or_insert_with(|| Arc::clone(mark)));
         }
         let marks = kept.watermark.shards.values().map(|mark| 1 + mark.len()).sum::<usize>().max(1);
-        self.snapshots.insert(site, number, kept, marks as u64);
+        let weight = listed_sites(site).count().div_ceil(SITES_PER_MARK);
+        self.snapshots.insert(site, number, kept, (marks * weight) as u64);
         watermark
     }
 }

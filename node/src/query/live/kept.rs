@@ -125,7 +125,7 @@ impl KeptQuery {
         let Query { from, to, site, .. } = &self.query;
         self.total.as_ref().is_some_and(|total| total.has_only_window)
             && *from <= self.window
-            && !self.cursor.may_have_events(&(*to..ALL_TIME.end), site.only())
+            && !self.cursor.may_have_events(&(*to..ALL_TIME.end), site.listed())
     }
 
     pub(super) fn has_version(&self, version: u64) -> bool {
@@ -222,7 +222,7 @@ impl KeptQuery {
                 return;
             }
             self.drop_pieces(&span);
-            if self.cursor.may_have_events(&span, query.site.only()) {
+            if self.cursor.may_have_events(&span, query.site.listed()) {
                 let is_gained = self.reads_pieces && !reads(&self.query, &span) && self.can_read_alone(&span);
                 match &mut self.total {
                     Some(total) if is_gained => total.unread.push(span),

@@ -80,7 +80,7 @@ impl QueryExecutor {
                 readers.push((&asked.query, &kept.cursor));
             }
         }
-        self.visit(call, &first.shards, first.query.site.only(), marks, &readers).await.map(Arc::new)
+        self.visit(call, &first.shards, first.query.site.listed(), marks, &readers).await.map(Arc::new)
     }
 
     /// Answers a repeated query. Returns `None` if it must be answered like any other.

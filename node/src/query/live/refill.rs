@@ -81,7 +81,7 @@ impl QueryExecutor {
         let window = if update.kept().has_window() { Window::InEarlierTotal } else { Window::InRows };
         let unread_window = active_span(&ctx.query).filter(|_| window == Window::InRows);
         let is_active = |span: &Span| unread_window.as_ref().is_some_and(|unread| overlap(unread, span));
-        spans.retain(|span| is_active(span) || cursor.may_have_events(span, ctx.query.site.only()));
+        spans.retain(|span| is_active(span) || cursor.may_have_events(span, ctx.query.site.listed()));
         if let Some(unread) = unread_window.clone() {
             (update, ()) = update.change(0, move |kept, _| kept.drop_pieces(&unread)).await?;
         }

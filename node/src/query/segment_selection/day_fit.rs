@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidemark_history::catalog::{DayDivision, ZoneDivision};
 use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::time::{BucketStart, EventTime, Granularity};
+use tidemark_model::data::web::canonical::listed_sites;
 use tidemark_model::query::scan::ranges_of;
 use tidemark_model::query::{Field, Predicate, Query, SiteSelection};
 
@@ -24,7 +25,9 @@ fn zones<'a>(query: &Query, rows: &'a DayDivision) -> Vec<&'a ZoneDivision> {
         _ => None,
     });
     match (&query.site, named) {
-        (SiteSelection::One(site), _) => vec![rows.of_site(site)],
+        (SiteSelection::One(sites) | SiteSelection::Several(sites), _) => {
+            listed_sites(sites).map(|site| rows.of_site(site)).collect()
+        }
         (SiteSelection::All, Some(sites)) => sites.iter().map(|site| rows.of_site(site)).collect(),
         (SiteSelection::All, None) => rows.all().collect(),
     }

@@ -121,7 +121,7 @@ impl ShardState {
         let mut buckets = Vec::new();
         for bucket in self.shard.buckets().filter(|bucket| ctx.needs_bucket(bucket.start())) {
             let start = bucket.start();
-            let Some(bucket) = ctx.watermark.rewind(self.shard.id(), bucket, query.site.only()) else {
+            let Some(bucket) = ctx.watermark.rewind(self.shard.id(), bucket, query.site.listed()) else {
                 continue;
             };
             match self.partly_committed_buckets.get(&start) {

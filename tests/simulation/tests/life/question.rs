@@ -165,6 +165,7 @@ impl Question {
 
     pub(crate) fn to_wire(&self) -> v1::Query {
         v1::Query {
+            limit_per_site: 0,
             site: self.site.clone(),
             from: self.from.text(),
             to: self.to.text(),

@@ -1,11 +1,16 @@
 //! Walks through every HTTP route and gRPC call with a link to one author. All other data of that site has the secret word.
 
-use super::{OURS, SECRET, THEIRS, Tenants, grpc, http};
+use super::{BOTH, OURS, SECRET, THEIRS, Tenants, grpc, http};
 use serde_json::json;
 use tonic::Code::{PermissionDenied, Unauthenticated, Unimplemented};
 
 const SHARED_PAGE: &str = "/by-ann";
-const SITES: [&str; 4] = [THEIRS, OURS, "*", ""];
+const SITES: [&str; 5] = [THEIRS, OURS, "*", "", BOTH];
+
+/// Returns true if a request with this site asks only for that of the link.
+fn is_own(site: &str) -> bool {
+    site == THEIRS || site == "*"
+}
 
 /// Returns the path of the link, without the slash at its end.
 async fn share(tenants: &Tenants) -> String {
@@ -25,7 +30,7 @@ async fn share(tenants: &Tenants) -> String {
 
 fn assert_in_scope(name: &str, site: &str, reply: &str) {
     assert!(!reply.contains(SECRET) && !reply.contains(OURS), "{name} for {site:?}: {reply}");
-    let has_numbers = site == THEIRS
+    let has_numbers = is_own(site)
         && ["/query", "/watch", "/Query", "/Subscribe", "/screen", "/Ask"]
             .iter()
             .any(|end| name.ends_with(end));
@@ -49,7 +54,7 @@ async fn a_link_reaches_only_its_numbers_over_http() {
                 let (status, reply) = operation.send(site, token).await;
                 assert_in_scope(&name, site, &reply);
                 if status != 403 {
-                    assert!(site == THEIRS || !operation.has_site(), "{name} for {site:?}: {status}");
+                    assert!(is_own(site) || !operation.has_site(), "{name} for {site:?}: {status}");
                     reached.push(name.clone());
                 }
             }

@@ -1,6 +1,7 @@
 //! No query through a link depends on an event outside of the link's filters.
 //!
-//! One site has all events. For each link, a twin site has only those that pass its filters. The same link must give the same answers for both.
+//! Two sites have all events. For each link, two twin sites have only those that pass its filters. The same link must give the same answers for both,
+//! whether it has one of its two sites or both.
 
 use super::{new_link, next_event, open};
 use crate::answers::newsroom::post;
@@ -11,7 +12,7 @@ use tidemark_tests::WAIT_TIMEOUT;
 use tidemark_tests::clusters::in_process::Cluster;
 use tidemark_tests::traffic::history_support::{DAY, MINUTE, noon, quick};
 
-const WHOLE: &str = "whole.example";
+const WHOLE: &str = "whole";
 const LINKS: u64 = 10;
 const QUERIES: u64 = 30;
 /// Fields of a page, and of a reader. A link hides the last one.
@@ -108,9 +109,16 @@ fn any_query(choices: &mut Choices) -> String {
     parameters.join("&")
 }
 
-async fn send(cluster: &Cluster, site: &str, mut events: Vec<Value>) {
+/// Returns the first sites of a name, as a list.
+fn sites(name: &str, count: u64) -> String {
+    Vec::from_iter((0..count).map(|at| format!("{at}.{name}.example"))).join("+")
+}
+
+/// Sends each event to one of the two sites of a name.
+async fn send(cluster: &Cluster, name: &str, mut events: Vec<Value>) {
     for event in &mut events {
-        event["site"] = json!(site);
+        let number: u64 = event["visitor"].as_str().unwrap().parse().unwrap();
+        event["site"] = json!(format!("{}.{name}.example", u64::from(number.is_multiple_of(4))));
     }
     for batch in events.chunks(1_000) {
         post(cluster, batch).await;
@@ -156,20 +164,20 @@ async fn random_queries_through_random_links_find_no_event_outside_their_filters
         let count = 1 + choices.below(2) as usize;
         let filters = Vec::from_iter(fields[..count].iter().map(|field| any_filter(field, &mut choices)));
         let inside = all.iter().filter(|event| filters.iter().all(|filter| passes(event, filter)));
-        let site = format!("twin-{number}.example");
+        let site = format!("twin-{number}");
         send(&cluster, &site, inside.cloned().collect()).await;
-        twins.push((site, filters));
+        twins.push(([WHOLE, &site].map(|name| sites(name, 1 + number % 2)), filters));
     }
     cluster.until_committed().await;
 
     let mut with_rows = 0;
-    for (twin, filters) in twins {
-        let link = share(&cluster, WHOLE, &filters).await;
+    for ([whole, twin], filters) in twins {
+        let link = share(&cluster, &whole, &filters).await;
         let twin_link = share(&cluster, &twin, &filters).await;
         for _ in 0..QUERIES {
             let query = any_query(&mut choices);
             let is_live = choices.below(6) == 0;
-            let answer = ask(&cluster, &link, WHOLE, &query, is_live).await;
+            let answer = ask(&cluster, &link, "*", &query, is_live).await;
             assert_eq!(
                 answer,
                 ask(&cluster, &twin_link, &twin, &query, is_live).await,

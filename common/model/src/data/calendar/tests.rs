@@ -237,3 +237,20 @@ fn a_site_without_a_zone_has_the_default() {
     assert_eq!(calendars.of("b.example").week_start.to_string(), "sunday");
     assert!(SiteCalendars::default().of("a.example").is_utc());
 }
+
+#[test]
+fn several_sites_have_the_zone_of_their_group_or_else_the_one_that_they_share() {
+    let zones = |settings: &[(&str, &str)]| {
+        let settings = settings.iter().map(|(sites, zone)| ((*sites).to_owned(), zone.parse().unwrap()));
+        let calendars = SiteCalendars::default().with_further(settings);
+        ["a b", "a c", ALL_SITES].map(|sites| calendars.of(sites).timezone.to_string())
+    };
+    let tokyo = [("a", "Asia/Tokyo"), ("b", "Asia/Tokyo")];
+    assert_eq!(zones(&tokyo[..1]), ["UTC"; 3]);
+    assert_eq!(zones(&tokyo), ["Asia/Tokyo", "UTC", "Asia/Tokyo"]);
+    assert_eq!(zones(&[tokyo[0], tokyo[1], ("c", "Asia/Seoul")]), ["Asia/Tokyo", "UTC", "UTC"]);
+    assert_eq!(
+        zones(&[tokyo[0], tokyo[1], ("a c", "Asia/Seoul")]),
+        ["Asia/Tokyo", "Asia/Seoul", "Asia/Tokyo"]
+    );
+}

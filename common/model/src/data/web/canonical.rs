@@ -12,6 +12,7 @@ mod page_parameters;
 mod plain;
 mod session;
 mod site;
+mod site_list;
 pub(crate) mod spelling;
 mod stored_names;
 
@@ -20,6 +21,9 @@ pub use plain::PlainAddress;
 pub use session::without_sessions;
 pub use site::{
     MAX_SITE_BYTES, has_site, is_same_site, site, site_name, site_spelling, site_spellings, spellings_in,
+};
+pub use site_list::{
+    MAX_LISTED_SITES, first_site, is_site_list, join_sites, listed_sites, lists_site, site_list,
 };
 pub(crate) use stored_names::names_of;
 

@@ -20,7 +20,7 @@ pub fn scan_changes(frame: &Frame, position: &FramePosition, query: &Query) -> O
 impl RowScan<'_> {
     /// Reads the events after a position. Returns whether there are any, or `None` as [`scan_changes`] does. The scan is useless then.
     pub fn add_changes(&mut self, frame: &Frame, position: &FramePosition) -> Option<bool> {
-        let changes = frame.changes_since(position, self.query.site.only())?;
+        let changes = frame.changes_since(position, self.query.site.listed())?;
         if changes.is_empty() {
             return Some(false);
         }

@@ -98,7 +98,7 @@ pub(super) fn parts_of<'a>(frames: &[&'a Frame], query: &Query) -> Vec<Part<'a>>
 
 pub(super) fn selected_sites<'a>(frame: &'a Frame, query: &Query) -> Vec<SiteRows<'a>> {
     let mut sites = match &query.site {
-        SiteSelection::One(site) => frame.rows_by_spelling(site),
+        SiteSelection::One(sites) | SiteSelection::Several(sites) => frame.rows_by_spelling(sites),
         SiteSelection::All => frame.rows_by_site(),
     };
     let filters: Vec<&Filter> = query.filters.iter().filter(|filter| filter.field == Field::Site).collect();

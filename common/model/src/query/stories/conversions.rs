@@ -3,6 +3,7 @@
 use super::goal::{GoalMeasure, GoalQuery};
 use super::reach::Reach;
 use super::revenue::{AMOUNTS, NetRevenue};
+use super::sites::has_site_rows;
 use super::{
     filter_by, first_group, has_zero, include, integer, is_nonzero, order_and_limit, page_pattern, position,
     rename_measure, with_all_rows,
@@ -63,6 +64,15 @@ impl Conversions {
         let converting = position(&events.measures, input_name(GoalMeasure::Converting, goal));
         let reach = if columns.iter().any(Column::needs_reach) { Reach::plan(&asked, schema) } else { None };
         Self { events, reach, asked, columns, conversions, converting }
+    }
+
+    /// Plans a query whose rows are [added up](super::sites::add_up) with those of other sites.
+    pub fn plan_part(mut asked: GoalQuery, goal: &v1::Goal, schema: &Schema) -> Self {
+        // A row beyond the limit of each site may be within that of their sum.
+        if !has_site_rows(&asked.wire) && !asked.wire.group_by.is_empty() {
+            asked.wire = with_all_rows(asked.wire);
+        }
+        Self::plan(asked, goal, schema)
     }
 
     /// Returns the refunds to subtract from [`events`](Self::events), if the query has the revenue.

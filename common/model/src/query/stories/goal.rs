@@ -2,10 +2,16 @@
 //!
 //! Short names give way to those of the schema. Names that begin with `goal.` are always free.
 
+mod parts;
+
+pub use parts::{GoalPart, SiteGoals, by_name};
+
 use super::funnel::{self, is_funnel};
-use super::{filter_by, order_position, rename_measure};
+use super::{filter_by, order_position, rename_measure, sites};
+use crate::data::calendar::Calendar;
 use crate::data::excerpt::quoted;
 use crate::data::schema::Schema;
+use crate::query::wire::parse_site;
 use crate::query::{Predicate, QueryError, kind_filter_name, limits, split_ratio};
 use tidemark_proto::v1;
 
@@ -109,7 +115,7 @@ impl GoalQuery {
     /// Checks a query; `None` if it is not about a goal.
     ///
     /// # Errors
-    /// If it does not name exactly one goal of one site, or would add up currencies.
+    /// If it does not name exactly one goal, or would add up currencies.
     pub fn parse(query: &v1::Query, schema: &Schema) -> Result<Option<Self>, QueryError> {
         if !has_goal(query, schema) {
             return Ok(None);
@@ -143,8 +149,8 @@ impl GoalQuery {
                 ));
             }
         }
-        if query.site == "*" {
-            return Err(QueryError::new("site", "a goal belongs to one site: give its name"));
+        if has_several_sites(query) {
+            check_sums(query, schema)?;
         }
         let mut wire = query.clone();
         if wire.measures.is_empty() && is_funnel(query) {
@@ -175,7 +181,13 @@ impl GoalQuery {
         plain
     }
 
-    /// Finds the goal among those of the site.
+    /// Returns the query for some of its sites, in the calendar of all of them.
+    #[must_use]
+    pub fn for_sites(&self, sites: &str, calendar: &Calendar) -> Self {
+        Self { wire: sites::narrowed(&self.wire, sites, calendar), ..*self }
+    }
+
+    /// Finds the goal among those of one site.
     ///
     /// # Errors
     /// If the site has no such goal, or several of that name.
@@ -205,6 +217,26 @@ impl GoalQuery {
         };
         Err(QueryError::new(format!("filters[{}]", self.filter), format!("{} {problem}", quoted(value))))
     }
+}
+
+fn has_several_sites(query: &v1::Query) -> bool {
+    parse_site(&query.site).is_ok_and(|sites| sites.only().is_none())
+}
+
+/// Checks that the numbers of several sites add up.
+fn check_sums(query: &v1::Query, schema: &Schema) -> Result<(), QueryError> {
+    if is_funnel(query) {
+        return Err(QueryError::new("site", "the steps of a goal belong to one site: give its name"));
+    }
+    let Some(at) = query.measures.iter().position(|name| GoalMeasure::parse(name, schema).is_none()) else {
+        return Ok(());
+    };
+    let names = GoalMeasure::ALL.map(|measure| measure.name_in(schema)).join(", ");
+    let message = format!(
+        "{} does not add up over the goals of several sites: give {names}",
+        quoted(&query.measures[at])
+    );
+    Err(QueryError::new(format!("measures[{at}]"), message))
 }
 
 /// Returns the value of a filter that lists one. A written value with quotes or `, ` has several readings, of which the last is the whole one.
@@ -272,7 +304,11 @@ mod tests {
             (query(&[], "views,conversions"), "measures[1]", "goal="),
             (query(&["goal=Paid", "currency=EUR, USD"], "revenue"), "measures[0]", "group by currency"),
             (query(&["goal=Paid"], "conversions/reached_visitors"), "measures[0]", "conversion_rate"),
-            (v1::Query { site: "*".into(), ..query(&["goal=Paid"], "") }, "site", "one site"),
+            (
+                v1::Query { site: "*".into(), ..query(&["goal=Paid"], "views") },
+                "measures[0]",
+                "does not add up",
+            ),
             (
                 v1::Query { order_by: "views".into(), ..query(&["goal=Paid"], "") },
                 "orderBy",

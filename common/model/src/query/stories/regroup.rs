@@ -12,6 +12,7 @@ use crate::data::events::list::{Items, ListDimension, SEPARATOR};
 use crate::data::frames::dictionary::hash_text;
 use crate::data::frames::measure::{MeasureColumn, NO_ROW};
 use crate::data::schema::{Aggregate, Schema};
+use crate::data::web::canonical::listed_sites;
 use crate::data::web::canonical::site_name;
 use crate::pages::{Fact, publication_time_on};
 use crate::query::answer::answer_within;
@@ -144,8 +145,9 @@ impl Regrouping {
     pub fn packs_pages(&self, calendars: &SiteCalendars) -> bool {
         // Nodes tell new stories by the zone of the query.
         let Query { site, calendar, measures, .. } = &self.query;
-        let has_other_zone = calendars.of(site.name()).timezone != calendar.timezone
-            || (site.only().is_none() && calendars.timezones().any(|(_, zone)| *zone != calendar.timezone));
+        let has_other_zone = listed_sites(site.name())
+            .any(|site| calendars.of(site).timezone != calendar.timezone)
+            || (site.listed().is_none() && calendars.timezones().any(|(_, zone)| *zone != calendar.timezone));
         if has_other_zone
             && measures
                 .iter()

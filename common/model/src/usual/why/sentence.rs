@@ -59,7 +59,7 @@ impl Unusual<'_> {
             thousands(rounded(self.difference())),
             noun(&measure)
         );
-        v1::Why { measure, kind: kind.to_owned(), text, difference: self.difference(), culprits: Vec::new() }
+        v1::Why { measure, kind: kind.to_owned(), text, difference: self.difference(), ..v1::Why::default() }
     }
 }
 

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { useFocusFallback } from "../../parts/changes/focus";
 import { Dialog } from "../../parts/dialog";
 import { type Address, toWhere } from "../../state/address";
+import type { Schema } from "../../state/schema";
 import { useSession } from "../../state/session";
 import { siteFormat } from "../../state/zone";
 import { sentence } from "../../text/format";
@@ -12,9 +13,16 @@ import { shownFilters } from "../views";
 import { LinkForm } from "./form";
 import { MadeLink } from "./made";
 import { type NewLink, type Reply, type SharedLink, exchangeLinks } from "./requests";
+import { isList, sitesTitle } from "../../state/groups";
 import "./sharing.css";
 
-export function SharingDialog({ address, onClose }: { address: Address; onClose: () => void }) {
+interface Props {
+  address: Address;
+  schema: Schema | undefined;
+  onClose: () => void;
+}
+
+export function SharingDialog({ address, schema, onClose }: Props) {
   const { site } = address;
   const isOpenToAll = useSession()?.state === "open";
   const [links, setLinks] = useState<SharedLink[]>();
@@ -38,10 +46,9 @@ export function SharingDialog({ address, onClose }: { address: Address; onClose:
   useEffect(() => void show(exchangeLinks("GET", { site })), [site]);
   const madeLink = links?.find(({ id }) => id === made?.id);
   return (
-    <Dialog id="sharing" title={`Share ${site} with others`} onClose={onClose}>
+    <Dialog id="sharing" title={`Share ${sitesTitle(site)} with others`} onClose={onClose}>
       <p class="muted">
-        Anyone with the link sees live traffic without signing in. It shows no goals, revenue, bots, notes or single
-        events.
+        Anyone with the link sees live traffic without signing in. It never shows notes or single events.
       </p>
       {isOpenToAll && (
         <p class="band" data-kind="partial">
@@ -51,7 +58,7 @@ export function SharingDialog({ address, onClose }: { address: Address; onClose:
       {madeLink && made?.path ? (
         <MadeLink address={address} link={madeLink} path={made.path} onDone={() => setMade(undefined)} />
       ) : (
-        <LinkForm key={site} site={site} shown={shownFilters(address)} onSubmit={make} />
+        <LinkForm key={site} site={site} schema={schema} shown={shownFilters(address)} onSubmit={make} />
       )}
       <p class="form-error" role="alert">
         {problem}
@@ -59,12 +66,13 @@ export function SharingDialog({ address, onClose }: { address: Address; onClose:
       {links && (
         <section aria-labelledby="sharing-list">
           <h3 id="sharing-list">Active links</h3>
-          {links.length === 0 && <p class="muted">This site has no shared links.</p>}
+          {links.length === 0 && <p class="muted">There are no shared links yet.</p>}
           <ul>
             {[...links].reverse().map((link) => (
               <LinkRow
                 key={link.id}
                 link={link}
+                site={site}
                 onRevoke={() => void show(exchangeLinks("DELETE", { site, id: link.id }))}
               />
             ))}
@@ -75,18 +83,22 @@ export function SharingDialog({ address, onClose }: { address: Address; onClose:
   );
 }
 
-function LinkRow({ link, onRevoke }: { link: SharedLink; onRevoke: () => void }) {
+function LinkRow({ link, site, onRevoke }: { link: SharedLink; site: string; onRevoke: () => void }) {
   const [isAsking, setAsking] = useState(false);
   const button = useFocusFallback();
   const lastDay = siteFormat({ day: "numeric", month: "short", year: "numeric" }).format(Date.parse(link.expires) - 1);
   const hosts = link.origins.map((origin) => origin.replace(/^https?:\/\//, "")).join(", ");
+  const namesSites = link.siteCount > 1 || isList(site);
+  const others = link.siteCount - link.sites.length;
   const action = isAsking ? "Yes, revoke" : "Revoke";
   return (
     <li>
       <div>
         <bdi class="sharing-name">{link.name}</bdi>
         <div class="muted">
-          {link.filters.length > 0 ? <FilterText where={toWhere(link.filters)} /> : "Whole site"} · until {lastDay}
+          {link.filters.length > 0 ? <FilterText where={toWhere(link.filters)} /> : "Whole site"}
+          {namesSites && ` · ${link.sites.join(", ")}${others > 0 ? ` and ${others} more` : ""}`}
+          {link.goals && " · with goals and revenue"} · until {lastDay}
           {hosts && ` · shows on ${hosts}`}
           {link.maker && (
             <>

@@ -3,11 +3,12 @@
 import { useEffect, useRef } from "preact/hooks";
 import { SERVER } from "../../live";
 import { hasFewReaders, hasMinutes } from "../../queries/few-readers";
-import { type Address, type Filters, formatAddress, parseAddress, toWhere } from "../../state/address";
+import { type Address, formatAddress, parseAddress, toWhere } from "../../state/address";
 import { rangeOf, todayOf } from "../../state/ranges";
-import { VIEW_TRAITS } from "../views";
+import { VIEW_TRAITS, isInLink } from "../views";
 import type { SharedLink } from "./requests";
 import { CopyField } from "../../parts/copy-field";
+import { sitesTitle } from "../../state/groups";
 
 export function MadeLink({
   address,
@@ -22,10 +23,10 @@ export function MadeLink({
 }) {
   const box = useRef<HTMLDivElement>(null);
   useEffect(() => box.current?.querySelector("button")?.focus(), []);
-  const url = SERVER + path.slice(1) + firstScreen(address, toWhere(link.filters));
+  const url = SERVER + path.slice(1) + firstScreen(address, link);
   const frame = Object.assign(document.createElement("iframe"), {
     src: url,
-    title: `Live traffic of ${address.site}`,
+    title: `Live traffic of ${sitesTitle(address.site)}`,
     width: "100%",
     height: "900",
   });
@@ -45,8 +46,10 @@ export function MadeLink({
 }
 
 /** Returns the maker's view and range, as far as the link can show them. The link has the site and the filters itself. */
-function firstScreen({ view, range, url, versus }: Address, where: Filters): string {
-  const { isShared, hasRange } = VIEW_TRAITS[view];
+function firstScreen({ view, range, url, versus }: Address, link: SharedLink): string {
+  const { hasRange } = VIEW_TRAITS[view];
+  const isShared = isInLink(view, { showsGoals: link.goals });
+  const where = toWhere(link.filters);
   const start = { ...parseAddress(""), url, view: isShared && hasRange ? view : "traffic" } satisfies Address;
   const now = Date.now() / 1_000;
   if (hasFewReaders(where) && (!hasRange || hasMinutes(rangeOf(range, todayOf(now)), now))) return formatAddress(start);

@@ -9,10 +9,16 @@ export interface NewLink {
   expires: string;
   filters: Filter[];
   origins: string[];
+  /** True if the link also shows conversions, and what stands behind its views. */
+  goals: boolean;
+  basis: boolean;
 }
 
 export interface SharedLink extends NewLink {
   id: string;
+  /** Those of its sites that the person may read, and the number of all. */
+  sites: string[];
+  siteCount: number;
   /** Token or account that made the link. */
   maker?: string;
 }

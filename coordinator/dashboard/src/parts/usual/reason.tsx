@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import type { Why } from "../../gen/tidemark/v1/query_pb";
 import type { Answer } from "../../live";
+import type { Filters } from "../../state/address";
 import type { Navigate } from "../../state/hooks";
 import { valueName } from "../../text/names";
 import { focusFilters } from "../focus";
@@ -12,7 +13,7 @@ export function readReason(answer: Answer | undefined): Why | undefined {
 }
 
 /** Returns the sentence with its culprits marked, and the name of a country in place of its code. */
-function marked({ text, culprits }: Why): ComponentChildren[] {
+export function reasonText({ text, culprits }: Why): ComponentChildren[] {
   const parts: ComponentChildren[] = [];
   let rest = text;
   // The search begins at the end, because a short label can also be a part of the first words.
@@ -26,10 +27,13 @@ function marked({ text, culprits }: Why): ComponentChildren[] {
   return [rest, ...parts];
 }
 
+export function reasonFilters({ culprits }: Why): Filters {
+  return Object.fromEntries(culprits.map(({ dimension, value }) => [dimension, [value]]));
+}
+
 export function Reason({ answer, navigate }: { answer: Answer | undefined; navigate: Navigate }) {
   const reason = readReason(answer);
   if (!reason) return null;
-  const filters = Object.fromEntries(reason.culprits.map(({ dimension, value }) => [dimension, [value]]));
   return (
     <p class="reason" data-testid="reason" data-tone={reason.difference < 0 ? "bad" : "good"}>
       {reason.culprits.length === 0 ? (
@@ -40,10 +44,10 @@ export function Reason({ answer, navigate }: { answer: Answer | undefined; navig
           title="Show only these"
           onClick={() => {
             focusFilters();
-            navigate(({ where }) => ({ where: { ...where, ...filters } }));
+            navigate(({ where }) => ({ where: { ...where, ...reasonFilters(reason) } }));
           }}
         >
-          {marked(reason)}.
+          {reasonText(reason)}.
         </button>
       )}
     </p>

@@ -9,10 +9,11 @@ import type { Navigate } from "../../state/hooks";
 import { type EventField, EventFields, sentFields } from "../events/fields";
 import "./check.css";
 import { type CheckRequest, type EventRow, type Finding, type PageRow, type Report, useReport } from "./report";
+import { hasSeveral } from "../../state/groups";
 
 export function CheckView({ site, navigate }: { site: string; navigate: Navigate }) {
   const [url, setUrl] = useState("");
-  const chosen = site === "*" ? "" : site;
+  const chosen = hasSeveral(site) ? "" : site;
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const fields = new FormData(event.currentTarget as HTMLFormElement);

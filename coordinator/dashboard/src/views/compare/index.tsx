@@ -7,6 +7,7 @@ import { Refusal } from "../../parts/problems";
 import { NONE, capital, exact } from "../../text/format";
 import "./compare.css";
 import { type ComparedRow, type Comparison, type Counts, compare } from "./comparison";
+import { hasSeveral } from "../../state/groups";
 
 /** Rows of a table before it is opened. */
 const FEW_ROWS = 15;
@@ -35,7 +36,7 @@ export function CompareView({ site }: { site: string }) {
         <h1>Other product</h1>
         <span class="muted">its numbers beside those of Tidemark</span>
       </div>
-      {site === "*" ? (
+      {hasSeveral(site) ? (
         <p role="status">Choose one site above. Its numbers are compared with an export of the other product.</p>
       ) : (
         <form class="panel fields compare-form" onSubmit={start}>

@@ -28,6 +28,7 @@ import {
   unconvertedRows,
 } from "./rows";
 import { GoalTable } from "./table";
+import { hasSeveral } from "../../state/groups";
 
 const CREDITS = [
   ["visit_story", "Last story read", "The last story of the visit before the conversion"],
@@ -49,8 +50,9 @@ function credits({ schema, panels }: Scope) {
   return known.filter(([dimension]) => !schema.lacksStories || ["visit_entry", panels["credit"]].includes(dimension));
 }
 
-function chosen(name: CardName, { schema, panels }: Scope) {
+function chosen(name: CardName, { site, schema, panels }: Scope) {
   const defaults = CHOICES[name].filter((dimension) => schema.dimensions.includes(dimension));
+  if (name === "who" && hasSeveral(site)) defaults.unshift("site");
   return choosePanel(name, [...defaults, ...configuredDimensions(schema)], panels)[0];
 }
 
@@ -140,9 +142,9 @@ export function StoriesCard({
       all={isCut ? { count: countStories(answers, credit), load: () => loadAllStories(question, credit) } : undefined}
       onAll={isCut || question.hasAllStories ? onAll : undefined}
       hasHeadlines
-      name={({ value: url, byline }, share) => (
+      name={({ site = "", value: url, byline }, share) => (
         <BarCell share={share}>
-          <StoryName page={{ site: "", url, ...byline }} address={address} navigate={navigate} />
+          <StoryName page={{ site, url, ...byline }} address={address} navigate={navigate} />
         </BarCell>
       )}
     >

@@ -14,6 +14,8 @@ import { GoalPicker } from "./picker";
 import { type GoalChange, GoalDialog } from "./changes";
 import { GoalReport } from "./report";
 import { useIsEditor } from "../../state/settings";
+import { hasSeveral } from "../../state/groups";
+import { IS_SHARED_PAGE } from "../../live/token";
 
 /** Name of the choice in the address. */
 const PANEL = "goal";
@@ -28,7 +30,8 @@ export function GoalsView(props: ViewProps) {
 function SiteGoals(props: ViewProps) {
   const { address, schema, navigate, onConnection } = props;
   const { site } = address;
-  const isEditor = useIsEditor(site);
+  const isOne = !hasSeveral(site);
+  const isEditor = useIsEditor(site) && isOne;
   const [isAdding, setAdding] = useState(false);
   const [change, setChange] = useState<GoalChange>();
   const { goals, problem, setGoals } = useGoals(site);
@@ -51,11 +54,14 @@ function SiteGoals(props: ViewProps) {
     <div class="view" data-testid="goals-view">
       <h1 class="hidden">Goals</h1>
       {!goals && <p role="status">{problem === undefined ? "Loading …" : `The goals cannot be read: ${problem}.`}</p>}
-      {goals && site === "*" && <p class="panel">Each site has its own goals. Choose one site.</p>}
-      {goals && site !== "*" && !goal && !isEditor && (
-        <p class="panel">This site has no goals yet. An editor can add one.</p>
+      {goals && !goal && !isEditor && (
+        <p class="panel">
+          {isOne
+            ? "This site has no goals yet. An editor can add one."
+            : "These sites have no goals yet. An editor can choose one site, and add one."}
+        </p>
       )}
-      {goals && site !== "*" && isEditor && (isAdding || !goal) && (
+      {goals && isEditor && (isAdding || !goal) && (
         <GoalPicker
           site={site}
           schema={schema}
@@ -74,17 +80,7 @@ function SiteGoals(props: ViewProps) {
             value={goal.id}
             onChoose={choose}
           />
-          <span class="muted wide-only">
-            {"url" in goal ? (
-              <>
-                Views of <bdi>{readableUrl(goal.url)}</bdi>
-              </>
-            ) : (
-              <>
-                Event “<bdi>{goal.kind}</bdi>”
-              </>
-            )}
-          </span>
+          <span class="muted wide-only">{isOne ? <TargetText goal={goal} /> : "Goals of the same name add up"}</span>
           {isEditor && (
             <>
               <button
@@ -120,8 +116,22 @@ function SiteGoals(props: ViewProps) {
           onClose={() => setChange(undefined)}
         />
       )}
-      {site !== "*" && goals?.length !== 0 && !isAdding && <GoalReport {...props} id={id} goal={goal} />}
+      {goals?.length !== 0 && !isAdding && <GoalReport {...props} id={id} goal={goal} />}
     </div>
+  );
+}
+
+/** A shared link knows only the name of a goal. */
+function TargetText({ goal }: { goal: Goal }) {
+  if (IS_SHARED_PAGE) return null;
+  return "url" in goal ? (
+    <>
+      Views of <bdi>{readableUrl(goal.url)}</bdi>
+    </>
+  ) : (
+    <>
+      Event “<bdi>{goal.kind}</bdi>”
+    </>
   );
 }
 
@@ -133,7 +143,7 @@ function useGoals(site: string) {
   useEffect(() => {
     async function renew(stopped: AbortSignal) {
       try {
-        const goals = site === "*" ? [] : await requestList<Goal>("goals", "GET", { site });
+        const goals = await requestList<Goal>("goals", "GET", { site });
         if (!stopped.aborted) setState(goals);
         setProblem(undefined);
       } catch (error) {

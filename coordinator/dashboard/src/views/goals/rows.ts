@@ -12,6 +12,8 @@ import { CONVERSIONS, CONVERTING, type Credit, RATE, REACHED, REVENUE } from "..
 import { type Money, addMoney, readMoney } from "../../answers/money";
 
 export interface GoalRow {
+  /** Set for a page among those of several sites. */
+  site?: string;
   value: string;
   /** Name of a row that stands for no value. Such rows come last. */
   remainder?: string;
@@ -33,19 +35,22 @@ export const NO_VISIT = "Visit not known";
 
 /** Returns the rows of the query with this name. */
 export function listedRows(answers: Answers, name: string, column = ""): GoalRow[] {
+  // Sites can share a URL.
+  const keyOf = (row: Entry) => text(row, "site") + text(row, column);
   // A part of the revenue would look like a low amount.
-  const revenue = groupRows(entries(ifComplete(answers[`${name}.revenue`])), (row) => text(row, column));
-  const rated = new Map(entries(answers[`${name}.rates`]).map((row) => [row[column], row]));
+  const revenue = groupRows(entries(ifComplete(answers[`${name}.revenue`])), keyOf);
+  const rated = new Map(entries(answers[`${name}.rates`]).map((row) => [keyOf(row), row]));
   const converted = entries(answers[name])
     .filter((row) => row[CONVERSIONS])
-    .map((row) => ({ ...rated.get(row[column]), ...row }));
+    .map((row) => ({ ...rated.get(keyOf(row)), ...row }));
   // A row with refunds and no sale has only its revenue.
-  const listed = new Set(converted.map((row) => text(row, column)));
+  const listed = new Set(converted.map(keyOf));
   const refunded: Entry[] = [...revenue]
-    .filter(([value, amounts]) => !listed.has(value) && amounts.some((row) => Number(row[REVENUE]) < 0))
-    .map(([value]) => ({ [column]: value, [CONVERSIONS]: 0 }));
+    .filter(([key, amounts]) => !listed.has(key) && amounts.some((row) => Number(row[REVENUE]) < 0))
+    .map(([, [first]]) => ({ ...first, [CONVERSIONS]: 0 }));
   return [...converted, ...(ifComplete(answers[name]) && !answers[name]?.facts?.truncated ? refunded : [])].map(
     (row) => ({
+      site: text(row, "site"),
       value: text(row, column),
       ...(row[column] === OTHER && { remainder: OTHERS }),
       byline: readByline(row, column),
@@ -53,7 +58,7 @@ export function listedRows(answers: Answers, name: string, column = ""): GoalRow
       converting: number(row[CONVERTING]) || null,
       reached: number(row[REACHED]) || null,
       rate: number(row[RATE]),
-      revenue: readMoney(revenue.get(text(row, column)) ?? [], REVENUE),
+      revenue: readMoney(revenue.get(keyOf(row)) ?? [], REVENUE),
     }),
   );
 }
@@ -107,8 +112,9 @@ export function storyRows(answers: Answers, credit: Credit): GoalRow[] {
 /** Returns the number of credited pages, if the list of their revenue names them all. */
 export function countStories(answers: Answers, credit: Credit): number | undefined {
   const answer = ifComplete(answers["stories.revenue"]);
-  const pages = new Set(entries(answer).map((row) => row[credit]));
-  return !answer || answer.facts?.truncated || pages.has(OTHER) ? undefined : pages.size;
+  const rows = entries(answer);
+  if (!answer || answer.facts?.truncated || rows.some((row) => row[credit] === OTHER)) return undefined;
+  return new Set(rows.map((row) => text(row, "site") + text(row, credit))).size;
 }
 
 /** Returns one row in place of several. Distinct visitors cannot be summed. */

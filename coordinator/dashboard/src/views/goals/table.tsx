@@ -15,6 +15,7 @@ import { valueName } from "../../text/names";
 import type { Goal } from "./goal";
 import { addMoney, formatMoney, inWholeUnits } from "../../answers/money";
 import { type GoalRow, OTHERS, summed } from "./rows";
+import { hasSeveral } from "../../state/groups";
 
 const FIRST_ROWS = 7;
 /** Rows that a click adds. A browser needs seconds to draw ten thousand. */
@@ -93,6 +94,7 @@ export function GoalTable({
   const hasVisitors = rows.some((row) => row.converting !== null);
   const hasRates = rows.some((row) => row.rate !== null);
   const savedRow = (row: GoalRow) => ({
+    ...(hasHeadlines && hasSeveral(scope.site) && { site: row.site ?? "" }),
     ...(hasHeadlines && { headline: row.byline?.title ?? "" }),
     [title]: row.remainder ?? valueName(dimension, row.value),
     conversions: row.conversions,
@@ -141,7 +143,7 @@ export function GoalTable({
         <tbody>
           {fold(sorted, length, remainders, all?.count).map((row) => (
             <tr
-              key={`${row.remainder} ${row.value}`}
+              key={`${row.remainder} ${row.site} ${row.value}`}
               class={row.remainder && "muted"}
               data-testid="goal-row"
               data-value={row.value}

@@ -19,6 +19,7 @@ import { LinksPanel } from "./panel";
 import { hasLinks, readerFilters, shareOfReaders } from "./queries";
 import { type RisingStory, risingQueries, risingStories, since } from "./recent";
 import { trendQueries } from "./trends";
+import { hasSeveral } from "../../state/groups";
 
 const RISING_KEYS = {
   name: (story: RisingStory) => story.title ?? story.url,
@@ -32,11 +33,11 @@ export function LinksView(props: ViewProps) {
     <section class="panel choose">
       <h1>Homepage</h1>
       <p class="muted">
-        {address.site === "*"
+        {hasSeveral(address.site)
           ? "Choose a site to see the links that its readers follow."
           : "This installation does not count clicks yet."}
       </p>
-      {address.site !== "*" && (
+      {!hasSeveral(address.site) && (
         <details>
           <summary>For your developer</summary>
           <p class="nothing">

@@ -10,6 +10,7 @@ import { type Standing, readStanding } from "../../queries/usual";
 import type { Filters } from "../../state/address";
 import { onlyFilters } from "../../state/readers";
 import type { Schema } from "../../state/schema";
+import { hasSeveral } from "../../state/groups";
 
 /**
  * Dimensions that stay the same when a reader follows a link. A source or a section belongs to one of the two pages
@@ -54,7 +55,7 @@ export interface FollowedLink {
 }
 
 export function hasLinks({ dimensions, measures }: Schema, site: string): boolean {
-  return site !== "*" && dimensions.includes("previous_url") && measures.has("views");
+  return !hasSeveral(site) && dimensions.includes("previous_url") && measures.has("views");
 }
 
 /** Returns the filters that select readers, and not pages or sources. */

@@ -17,6 +17,7 @@ import { pageQueries } from "./rows";
 import { Stories } from "./stories";
 import { Reason, readReason } from "../../parts/usual/reason";
 import { WHY, versusUsual } from "../../queries/usual";
+import { sitesTitle } from "../../state/groups";
 
 const SIDE_DIMENSIONS = [
   "visit_source",
@@ -61,7 +62,7 @@ export function NowView(props: ViewProps) {
   const size = (useMedia(NARROW) ? PHONE_DAY_CHART : DAY_CHART)[hasReason ? "belowReason" : "alone"];
   return (
     <div class={screen.class} data-testid="now-view">
-      <h1 class="hidden">{site === "*" ? "All sites" : site}, now</h1>
+      <h1 class="hidden">{sitesTitle(site)}, now</h1>
       <Problems {...screen} />
       {/* The answers decide which cards there are, and their sizes. */}
       {screen.hasAnswers ? (

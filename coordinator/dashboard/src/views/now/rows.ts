@@ -33,7 +33,7 @@ export interface PageNow extends Page, Byline {
 }
 
 export function pageQueries(scope: Scope): Queries {
-  const { site, schema } = scope;
+  const { schema } = scope;
   const recent = { ...countQuery(scope), groupBy: pageColumns(scope), limit: PAGES };
   const measures = [...new Set([countOf(scope), ...["engaged_ms"].filter((name) => schema.measures.has(name))])];
   const viewed = { ...recent, measures, groupBy: pageColumns(scope, BYLINE) };
@@ -47,7 +47,7 @@ export function pageQueries(scope: Scope): Queries {
     ...(schema.dimensions.includes("previous_url") && {
       fromHomepage: withFilters(origins, ...filtersOf(FROM_HOMEPAGE)),
     }),
-    ...(site !== "*" && schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
+    ...(schema.dimensions.includes("published_at") && { verdicts: versusUsual(recent, "usual:age") }),
   };
 }
 

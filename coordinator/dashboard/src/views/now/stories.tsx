@@ -138,7 +138,7 @@ function Table({
   );
   const most = rows[0]?.[size] || 1;
   const hasTimes = rows.some(({ readingMs }) => readingMs);
-  const hasVerdicts = address.site !== "*" && rows.some(({ published }) => published !== undefined);
+  const hasVerdicts = rows.some(({ published }) => published !== undefined);
   return (
     <table class="data stories" {...useArrowKeys()}>
       <thead>

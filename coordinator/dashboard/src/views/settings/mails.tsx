@@ -8,7 +8,7 @@ import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
 import { Opener } from "../../parts/changes/opener";
 import { Field } from "../../parts/field";
 import { toWhere } from "../../state/address";
-import { listFixed, listRecords } from "../../state/records";
+import { includesSite, listFixed, listRecords } from "../../state/records";
 import { type SavedView, useSavedViews } from "../../state/saved-views";
 import { capital } from "../../text/format";
 import { parseAuthors } from "../../text/mail-authors";
@@ -24,7 +24,7 @@ export function Mails({ site, settings }: SectionProps) {
     <>
       <Head about={`A mail sums up the last day, week or month of ${site}.`}>
         <Opener label="Add a mail" class="button">
-          {(close) => <MailForm site={site} onClose={close} />}
+          {(close) => <MailForm site={site} owned={settings.ownerOf} onClose={close} />}
         </Opener>
       </Head>
       {servers.length === 0 && (
@@ -54,13 +54,18 @@ function receivers({ to, authors }: OwnerRecord<"mail">): string {
   return (authors.length > 0 ? authors.map(({ name, to }) => `${name} <${to}>`) : to).join(", ");
 }
 
-function scope({ view, authors }: OwnerRecord<"mail">): string[] {
-  return [view ? `only ${describe(view)}` : "", authors.length > 0 ? "each gets their own numbers" : ""];
+function scope({ sites, view, authors }: OwnerRecord<"mail">): string[] {
+  const part = view && `${sites.length > 1 ? "for" : "only"} ${describe({ ...view, sites })}`;
+  return [
+    part ?? (sites.length > 1 ? `for ${sites.join(", ")}` : ""),
+    authors.length > 0 ? "each gets their own numbers" : "",
+  ];
 }
 
 /** Has the filters, because an editor can save other ones under the same name. */
-function describe({ name, filters }: Omit<SavedView, "id">): string {
-  return `${name} (${filtersInWords(toWhere(filters))})`;
+function describe({ name, sites, filters }: Omit<SavedView, "id">): string {
+  const parts = [sites.length > 1 ? sites.join(", ") : "", filtersInWords(toWhere(filters))];
+  return `${name} (${parts.filter(Boolean).join("; ")})`;
 }
 
 function Failure({ to, error, isRetried }: MailFailure) {
@@ -71,20 +76,25 @@ function Failure({ to, error, isRetried }: MailFailure) {
   );
 }
 
-function MailForm({ site, onClose }: { site: string; onClose: () => void }) {
-  const views = useSavedViews(site);
+function MailForm({ site, owned, onClose }: { site: string; owned: readonly string[]; onClose: () => void }) {
+  const { views: readable, problem } = useSavedViews(site);
+  const views = readable.filter(({ sites }) => sites.includes(site) && includesSite(owned, sites.join(" ")));
   const [isByAuthor, setByAuthor] = useState(false);
+
+  function chosenSites(fields: FormData): string {
+    return views.find(({ id }) => id === fields.get("view"))?.sites.join(" ") ?? site;
+  }
 
   async function findDoubts(fields: FormData) {
     const doubts = [];
     for (const { name } of parseAuthors(fieldText(fields, "authors")) ?? [])
-      doubts.push(...(await doubtValue(site, { field: "authors", typed: name }, "author")));
+      doubts.push(...(await doubtValue(chosenSites(fields), { field: "authors", typed: name }, "author")));
     return doubts;
   }
 
   async function add(fields: FormData) {
     const view = fieldText(fields, "view");
-    const mail = { site, interval: fieldText(fields, "interval"), ...(view !== "" && { view }) };
+    const mail = { site: chosenSites(fields), interval: fieldText(fields, "interval"), ...(view !== "" && { view }) };
     if (!isByAuthor) return postRecord("mails", { ...mail, to: fieldList(fields, "to") });
     const authors = parseAuthors(fieldText(fields, "authors"));
     if (!authors) throw new SettingsError(`needs a name and an address for each: write ${AUTHORS}`, 0, "authors");
@@ -109,6 +119,11 @@ function MailForm({ site, onClose }: { site: string; onClose: () => void }) {
           Each author gets their own
         </label>
       </fieldset>
+      {problem !== undefined && (
+        <p class="band" data-kind="partial" role="alert">
+          {problem}
+        </p>
+      )}
       {views.length > 0 && (
         <fieldset>
           <legend>Saved view</legend>

@@ -6,6 +6,7 @@ import { ChangeForm, fieldList, fieldText } from "../../parts/changes/form";
 import { Field } from "../../parts/field";
 import { type Navigate, forgetZones } from "../../state/hooks";
 import { EXAMPLE_SITE, parseSite } from "../setup/lines";
+import { ZoneField } from "../../parts/zone-field";
 
 async function saveSite(site: string, fields: FormData): Promise<void> {
   await postRecord("sites", { site, timezone: fieldText(fields, "timezone"), origins: fieldList(fields, "origins") });
@@ -67,26 +68,5 @@ export function ChangeSiteForm({ site, record, fixedZone, onClose }: ChangeProps
         placeholder="checkout.example.net, localhost:3000"
       />
     </ChangeForm>
-  );
-}
-
-function ZoneField({ zone, isFixed = false }: { zone: string; isFixed?: boolean }) {
-  return (
-    <>
-      <Field
-        label="Time zone"
-        name="timezone"
-        required
-        readOnly={isFixed}
-        list="time-zones"
-        defaultValue={zone}
-        placeholder="Europe/Berlin"
-      />
-      <datalist id="time-zones">
-        {Intl.supportedValuesOf("timeZone").map((name) => (
-          <option key={name} value={name} />
-        ))}
-      </datalist>
-    </>
   );
 }

@@ -7,6 +7,7 @@ import type { Navigate } from "../../state/hooks";
 import { type Schema, mainMeasure } from "../../state/schema";
 import { linkTo } from "../../parts/link";
 import { Setup } from "./index";
+import { hasSeveral } from "../../state/groups";
 
 interface Props {
   address: Address;
@@ -35,7 +36,7 @@ export function FirstEvent({ address, schema, isAlone, navigate }: Props) {
         </p>
       )}
       <p>{isAlone ? "The server is ready." : "Is the site new?"} One line of HTML counts a website.</p>
-      <Setup givenSite={site === "*" ? "" : site}>
+      <Setup givenSite={hasSeveral(site) ? "" : site}>
         <p class="waiting" role="status">
           Waiting for the first view. The numbers appear here by themselves.
         </p>

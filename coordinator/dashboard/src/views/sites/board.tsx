@@ -20,6 +20,7 @@ import { withReturns } from "../../queries/returns";
 import { ORIGIN, rankedSources } from "../now/rows";
 import { DayPanel, dayQueries } from "../../parts/usual/day-panel";
 import { Corrected, ReadersGap } from "../../parts/facts";
+import { sitesTitle } from "../../state/groups";
 
 const PAGES = 8;
 const SOURCES = 4;
@@ -64,7 +65,7 @@ export function BoardView(props: ViewProps) {
   return (
     <div class="board" data-testid="board">
       <header class="board-head">
-        <h1>{site === "*" ? "All sites" : site}</h1>
+        <h1>{sitesTitle(site)}</h1>
         {Object.keys(where).length > 0 && (
           <div class="board-filters" data-testid="board-filters">
             Only

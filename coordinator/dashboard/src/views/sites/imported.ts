@@ -1,6 +1,6 @@
 // Imported days of all sites side by side.
 //
-// The view counts in the days of `*`. An imported day has the same date there as on its site, but an own view may not.
+// The view counts in the days of all its sites together. An imported day has the same date there as on its site, but an own view may not.
 // So the site's own days decide where its imported days end, as they do in Traffic.
 
 import { type Entry, entries, seconds, sum, text } from "../../answers/answer";
@@ -39,7 +39,7 @@ export const IMPORTS_OF_SITES: ImportPlan = {
       const probes = Object.entries(probeQueries(scope));
       const bySite = probes.map(([name, probe]) => [
         name,
-        { ...totals, filters: [], ...probe, site: "*", limit: ALL_SITES },
+        { ...totals, filters: [], ...probe, site: totals.site, limit: ALL_SITES },
       ]);
       return { ...ofView, ...Object.fromEntries(bySite) };
     }

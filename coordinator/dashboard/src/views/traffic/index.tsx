@@ -19,6 +19,7 @@ import { EarlierPages, UrlPanel } from "./url-panel";
 import { useScreenWithImports } from "../../parts/imported";
 import { IMPORTS_OF_PAGES } from "../../queries/imported";
 import { Reason } from "../../parts/usual/reason";
+import { sitesTitle } from "../../state/groups";
 
 function goalQueries(scope: Scope): Queries {
   const goal = siteGoalQuery(scope);
@@ -50,7 +51,7 @@ export function TrafficView(props: ViewProps) {
   return (
     <div class={screen.class} data-testid="traffic-view" data-range={read.range.name}>
       <h1 class="hidden">
-        {site === "*" ? "All sites" : site}, {read.range.words}
+        {sitesTitle(site)}, {read.range.words}
       </h1>
       <Problems {...screen} />
       {isConversion(schema, read.measure) && (

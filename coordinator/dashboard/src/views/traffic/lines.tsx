@@ -32,6 +32,7 @@ import { type Scope, countOf } from "../../queries";
 import { useIsEditor } from "../../state/settings";
 import { nothingCounted } from "../../text/missing";
 import { stepLabel } from "../../text/format";
+import { isList } from "../../state/groups";
 
 /** A small laptop shows the first stories below it. */
 const CHART_HEIGHT = 150;
@@ -97,8 +98,8 @@ export const Lines = memo(
     );
     const imported =
       hasImports && answer ? seriesOf(answer, { column: IMPORTED_VIEWS, range, step, absent, nowSeconds }) : undefined;
-    const isEditor = useIsEditor(site);
-    const hasNotes = useSharedLink() === undefined;
+    const hasNotes = useSharedLink() === undefined && !isList(site);
+    const isEditor = useIsEditor(site) && hasNotes;
     const notes = useNotes(hasNotes ? site : "");
     const [isAdding, setAdding] = useState(false);
     const title = titleFor(measure, scope.audience);

@@ -22,6 +22,7 @@ import {
   shownMeasure,
   withFilters,
 } from "../../queries";
+import { hasSeveral } from "../../state/groups";
 
 /** Name of the table in the address of the page. */
 const PANEL = "pages";
@@ -86,7 +87,11 @@ export function topPageQueries(scope: Scope): Queries {
     rising: { ...pagesQuery(scope, [count], CANDIDATES, count), ...GROWTH },
     longest: pagesQuery(scope, columnsOf(scope), CANDIDATES, count),
   }[order];
-  const pages = { ...countQuery(scope), groupBy: pageColumns(scope), limit: site === "*" ? MORE_VALUES : CANDIDATES };
+  const pages = {
+    ...countQuery(scope),
+    groupBy: pageColumns(scope),
+    limit: hasSeveral(site) ? MORE_VALUES : CANDIDATES,
+  };
   const listed = withFilters(pages, { dimension: "url", rowsOf: { query: "urls" } });
   const groupBy = pageColumns(scope, BYLINE);
   const queries: Queries = { urls: { ...urls, groupBy } };

@@ -23,7 +23,12 @@ export function UrlName({ page, title, byline, share, address, navigate }: Props
   const { site, url } = page;
   const name = site + valueName("url", url);
   const filter = () =>
-    navigate(({ where }) => ({ view: "traffic", where: toggleFilter(where, "url", url), all: false }));
+    navigate(({ where }) => ({
+      view: "traffic",
+      site: site || address.site,
+      where: toggleFilter(where, "url", url),
+      all: false,
+    }));
   return (
     <BarCell share={share}>
       {byline ? (

@@ -35,6 +35,7 @@ import { Opener } from "../../parts/changes/opener";
 import { useIsOwner } from "../../state/settings";
 import { useScreenWithImports } from "../../parts/imported";
 import { IMPORTS_OF_PAGES } from "../../queries/imported";
+import { hasSeveral, sitesTitle } from "../../state/groups";
 
 const ROWS = 5;
 
@@ -45,7 +46,7 @@ export function UrlView(props: ViewProps) {
   const scope = useScope(address, schema, filters);
   const panels = usePanels(scope);
   const showsLinks = hasLinks(schema, site) && address.audience === "people";
-  const isComparable = site !== "*" && address.audience === "people" && schema.dimensions.includes("published_at");
+  const isComparable = !hasSeveral(site) && address.audience === "people" && schema.dimensions.includes("published_at");
   const links: Queries = showsLinks
     ? linkQueries({ ...scope, url, from: scope.range.from, to: scope.range.to }, ROWS)
     : {};
@@ -118,7 +119,7 @@ export function UrlView(props: ViewProps) {
         <BylineLinks byline={byline} address={address} navigate={navigate} />
         {title !== "" && <bdi class="page-url">{readableUrl(url)}</bdi>}
         <a class="muted" {...linkTo(address, { view: "traffic" }, navigate)}>
-          {site === "*" ? "All sites" : `All of ${site}`}
+          {hasSeveral(site) ? sitesTitle(site) : `All of ${site}`}
         </a>
         {page !== undefined && (
           <a class="muted" href={page} target="_blank" rel="noreferrer">
@@ -172,7 +173,7 @@ export function UrlView(props: ViewProps) {
 }
 
 function PageMove({ address: { site, url }, navigate }: Pick<ViewProps, "address" | "navigate">) {
-  if (!useIsOwner(site) || site === "*") return null;
+  if (!useIsOwner(site) || hasSeveral(site)) return null;
   function follow(to: string): void {
     const link = linkOf(to);
     navigate({ url: link?.site === site ? link.url : typedUrl(to) }, "replace");

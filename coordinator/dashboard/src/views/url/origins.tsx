@@ -18,6 +18,7 @@ import { measureTitle } from "../../text/measures";
 import { OTHER, valueName } from "../../text/names";
 import { ORIGIN, rankedSources } from "../now/rows";
 import type { usePanels } from "../traffic/cards";
+import { hasSeveral } from "../../state/groups";
 
 export const PREVIOUS = "previous_url";
 const PANEL = "origins";
@@ -25,7 +26,7 @@ const TITLE = "Where readers come from";
 
 export function originQueries(scope: Scope, opened: string): Queries {
   const { site, schema, audience } = scope;
-  if (site === "*" || audience === "bots" || !schema.dimensions.includes(PREVIOUS)) return {};
+  if (hasSeveral(site) || audience === "bots" || !schema.dimensions.includes(PREVIOUS)) return {};
   const whole = countQuery(scope);
   const sources = { ...whole, groupBy: ORIGIN.filter((name) => schema.dimensions.includes(name)), limit: MORE_VALUES };
   // One row is that of the arrivals, and one more tells if the list goes on.

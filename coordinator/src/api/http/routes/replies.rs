@@ -67,6 +67,7 @@ const WHY: Shape = Object(
         Field::required("text", Text).about("For people. The text can change."),
         DIFFERENCE,
         Field::required("culprits", List(&CULPRIT)),
+        Field::optional("site", Text).about("Set if the query has the group `site`."),
     ],
 );
 

@@ -3,7 +3,8 @@
 use tidemark_server::routes::Field;
 use tidemark_server::routes::Shape::{self, Any, Boolean, Choice, Either, Integer, List, Map, Object, Text};
 
-pub(super) const SITE: Field = Field::SITE.about("Host name, or `*` for all sites.");
+pub(super) const SITE: Field = Field::SITE
+    .about("Host name, or `*` for all sites. A query also takes several names, with spaces between them.");
 pub(super) const FROM: Field = Field::optional("from", Text)
     .about("RFC 3339, a day, `today`, `yesterday`, or relative to now.")
     .example("-1h");
@@ -24,6 +25,8 @@ const TIMEZONE: Field =
 const WEEK_START: Field = Field::optional("weekStart", Text).about("First day of weeks, like `monday`.");
 const UNCORRECTED: Field =
     Field::optional("uncorrected", Boolean).about("Ignores the corrections of owners.");
+const LIMIT_PER_SITE: Field =
+    Field::optional("limitPerSite", Integer).about("Most rows of each site. Needs the group `site`.");
 const FILL: Field = Field::optional("fill", Boolean).about("Adds rows with 0 for time steps without events.");
 pub(super) const FILTER: Field =
     Field::optional("filter", Shape::TEXTS).about("Conditions, all of which must hold.").example("url^=/");
@@ -56,6 +59,7 @@ pub(super) const QUERY_PARAMETERS: &[Field] = &[
     WEEK_START,
     FILL,
     UNCORRECTED,
+    LIMIT_PER_SITE,
 ];
 
 pub(super) const QUERY: Shape = Object(
@@ -75,6 +79,7 @@ pub(super) const QUERY: Shape = Object(
         WEEK_START,
         FILL,
         UNCORRECTED,
+        LIMIT_PER_SITE,
     ],
 );
 

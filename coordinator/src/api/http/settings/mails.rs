@@ -1,13 +1,15 @@
 //! Requests for mails.
 
 use super::records::MAX_ADDRESS_BYTES;
-use super::{Draft, RecordRequest, known_site};
+use super::{Draft, RecordRequest};
 use crate::api::http::AppState;
-use crate::api::http::site_records::short_line;
+use crate::api::http::site_records::{check_known, short_line};
+use crate::query::AnswerError;
 use serde::Deserialize;
 use tidemark_model::data::excerpt::quoted;
-use tidemark_model::owner::Content;
-use tidemark_model::owner::view::saved_views;
+use tidemark_model::data::web::canonical::site_list;
+use tidemark_model::owner::view::{check_sites, saved_views};
+use tidemark_model::owner::{Content, Role};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
 use tidemark_server::http_error::ApiError;
@@ -44,7 +46,7 @@ impl RecordRequest for NewMail {
     const SHAPE: Shape = Object(
         "NewMail",
         &[
-            Field::SITE,
+            Field::SITE.about("Host name, or several with spaces between them."),
             Field::required("interval", Choice(&INTERVALS)),
             Field::optional("to", Shape::TEXTS).example("editors@example.com"),
             Field::optional("authors", List(&AUTHOR))
@@ -54,7 +56,10 @@ impl RecordRequest for NewMail {
     );
 
     async fn check(self, app: &AppState, caller: &Caller) -> Result<Draft, ApiError> {
-        let site = known_site(app, caller, &self.site).await?;
+        let site = site_list(&self.site).map_err(|problem| ApiError::invalid_field("site", problem))?;
+        caller.may_act(Role::Owner, &site)?;
+        check_sites(&site).map_err(AnswerError::from)?;
+        check_known(app, caller, &site).await?;
         if !INTERVALS.contains(&self.interval.as_str()) {
             return Err(ApiError::invalid_field(
                 "interval",
@@ -65,7 +70,7 @@ impl RecordRequest for NewMail {
         let mut mail = v1::Mail { interval: self.interval, view, ..v1::Mail::default() };
         if self.authors.is_empty() {
             mail.to = addresses("to", self.to.iter(), MAX_RECEIVERS)?;
-            return Ok(Draft::new(site, Content::Mail(mail)));
+            return Ok(Draft::new(&site, Content::Mail(mail)));
         }
         if !self.to.is_empty() {
             return Err(ApiError::invalid_field("to", "is given beside authors: give one of them"));
@@ -81,7 +86,7 @@ impl RecordRequest for NewMail {
             let name = short_line("authors", "name", &name)?;
             mail.authors.push(v1::MailAuthor { name, to: to.trim().to_owned() });
         }
-        Ok(Draft::new(site, Content::Mail(mail)))
+        Ok(Draft::new(&site, Content::Mail(mail)))
     }
 }
 

@@ -72,7 +72,7 @@ impl RecordRequest for NewSite {
         }
         Box::pin(imported_dates::check(app, caller, &site, &timezone)).await?;
         let content = Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins });
-        Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(site, content) })
+        Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(&site, content) })
     }
 }
 
@@ -138,7 +138,7 @@ impl RecordRequest for NewRemoval {
         }
         let erase_at_ms = Some(app.queries.now().plus(ERASE_AFTER).as_unix_ms());
         let content = Content::Removal(v1::RemovedSite { erase_at_ms, ..v1::RemovedSite::default() });
-        Ok(Draft { id: Some(format!("removal:{site}")), ..Draft::new(site, content) })
+        Ok(Draft { id: Some(format!("removal:{site}")), ..Draft::new(&site, content) })
     }
 }
 
@@ -221,7 +221,7 @@ pub(super) fn token_draft(site: String, name: &str, question: Option<&str>) -> R
     let (secret, key) = new_token(question)?;
     let id = Some(key.id.clone());
     let token = v1::SiteToken { name, key: Some(key), question: question.unwrap_or_default().to_owned() };
-    Ok(Draft { id, reply: json!({ "secret": secret }), ..Draft::new(site, Content::Token(token)) })
+    Ok(Draft { id, reply: json!({ "secret": secret }), ..Draft::new(&site, Content::Token(token)) })
 }
 
 pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {

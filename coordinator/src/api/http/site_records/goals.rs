@@ -1,19 +1,24 @@
 //! Valid goals, and their JSON.
 
-use super::{AppState, NewRecord, short_line};
-use crate::cluster::notes::exchange_goals;
+use super::{AppState, NewRecord, SITES_TIMEOUT, short_line};
+use crate::cluster::fanout::Deadline;
+use crate::cluster::notes::{exchange_goals, goals_by_name};
+use crate::query::sites::list_sites;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::events::event::{MAX_KIND_BYTES, OTHER_REQUEST};
 use tidemark_model::data::text::one_line;
-use tidemark_model::data::web::canonical::{self, KeepParams};
+use tidemark_model::data::web::canonical::{self, KeepParams, MAX_LISTED_SITES, is_site_list, join_sites};
 use tidemark_model::data::web::visits::is_mark;
 use tidemark_model::query::stories::funnel::{MAX_EARLIER_STEPS, step_name};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
+use tonic::Code;
 
 const NAME: Field = Field::required("name", Text).about("One line.").example("Subscriptions");
 const KIND: Field = Field::optional("kind", Text).about("Kind of events.").example("subscribe");
@@ -69,6 +74,20 @@ impl NewRecord for NewGoal {
     const REQUEST: Shape = Object("NewGoal", &[CHANGED, NAME, KIND, URL, STEPS]);
     const REPLY: Shape = Object("Goals", &[Field::required("goals", List(&GOAL))]);
 
+    async fn list(app: &AppState, caller: &Caller, mut sites: String) -> Result<Value, ApiError> {
+        if sites == ALL_SITES {
+            sites = match caller.own_sites() {
+                Some(own) => own,
+                None => all_sites(app, caller).await?,
+            };
+        }
+        let mut goals = if sites.is_empty() { Vec::new() } else { goals_by_name(&app.peers, &sites).await? };
+        let followed = app.queries.followed();
+        goals.retain(|goal| !is_site_list(&sites) || !followed.settings.is_removed(&goal.site));
+        let to_json = if matches!(caller, Caller::Link(_)) { to_shared_json } else { to_json };
+        Ok(json!({ "goals": goals.iter().map(to_json).collect::<Value>() }))
+    }
+
     fn check(self, app: &AppState, site: &str) -> Result<v1::Goal, ApiError> {
         let name = short_line("name", "name", &self.name)?;
         let last = NewStep { kind: self.kind, url: self.url }.check(site, "")?;
@@ -98,6 +117,24 @@ impl NewRecord for NewGoal {
         let goals = exchange_goals(&app.peers, v1::GoalsRequest { site, add, delete }).await?;
         Ok(json!({ "goals": goals.iter().map(to_json).collect::<Value>() }))
     }
+}
+
+/// The page of a goal may be a private one.
+fn to_shared_json(goal: &v1::Goal) -> Value {
+    json!({ "id": goal.id, "name": one_line(&goal.name, " ") })
+}
+
+/// Returns the list of all sites with events.
+async fn all_sites(app: &AppState, caller: &Caller) -> Result<String, ApiError> {
+    caller.may_for_all_sites(Scope::Query)?;
+    let listing = list_sites(&app.peers, caller, Deadline::after(SITES_TIMEOUT)).await;
+    if listing.sites.len() > MAX_LISTED_SITES {
+        let message = format!("has over {MAX_LISTED_SITES} sites: list some of them");
+        return Err(ApiError::invalid_field("site", message));
+    } else if !listing.complete {
+        return Err(ApiError::of(Code::Unavailable, "the list of sites is incomplete: retry later", None));
+    }
+    Ok(join_sites(&listing.sites))
 }
 
 fn check_steps(steps: Vec<NewStep>, last: &v1::GoalStep, site: &str) -> Result<v1::GoalSteps, ApiError> {

@@ -5,17 +5,25 @@ use crate::api::http::refused;
 use crate::cluster::settings;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidemark_model::data::calendar::Timezone;
+use tidemark_model::data::web::canonical::{is_site_list, listed_sites};
 use tidemark_model::owner::view::saved_views;
 use tidemark_model::owner::{Content, change};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
 use tidemark_server::http_error::ApiError;
 use tidemark_server::routes::Shape::{List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
 use tonic::Code;
 
 const NAME: Field = Field::required("name", Text).about("One line.").example("Acme");
-const VIEW: Shape = Object("SavedView", &[Field::required("id", Text), NAME, FILTERS]);
+const TIMEZONE: Field =
+    Field::optional("timezone", Text).about("Only for several sites. Default: the one that they have now.");
+const VIEW: Shape = Object(
+    "SavedView",
+    &[Field::required("id", Text), NAME, Field::required("sites", Shape::TEXTS), FILTERS, TIMEZONE],
+);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -23,6 +31,7 @@ pub(super) struct NewView {
     name: String,
     #[serde(default)]
     filters: Vec<v1::Filter>,
+    timezone: Option<String>,
 }
 
 impl NewRecord for NewView {
@@ -30,15 +39,38 @@ impl NewRecord for NewView {
 
     const NOUN: &str = "view";
     const EXAMPLE: &str = r#"{"name": "Acme", "filters": [{"dimension": "tag", "in": ["sponsor-acme"]}]}"#;
-    const REQUEST: Shape = Object("NewSavedView", &[NAME, FILTERS]);
+    const REQUEST: Shape = Object("NewSavedView", &[NAME, FILTERS, TIMEZONE]);
     const REPLY: Shape = Object("SavedViews", &[Field::required("views", List(&VIEW))]);
+    const HAS_GROUPS: bool = true;
 
-    fn check(self, app: &AppState, _site: &str) -> Result<v1::SavedView, ApiError> {
-        if self.filters.is_empty() {
-            return Err(ApiError::invalid_field("filters", "are missing: give at least one"));
-        }
+    fn list(
+        app: &AppState,
+        caller: &Caller,
+        sites: String,
+    ) -> impl Future<Output = Result<Value, ApiError>> + Send {
+        Self::exchange(app, caller, sites, None, None)
+    }
+
+    fn check(self, app: &AppState, sites: &str) -> Result<v1::SavedView, ApiError> {
+        let timezone = match self.timezone {
+            None if is_site_list(sites) => app.queries.calendar(sites).timezone.to_string(),
+            None if self.filters.is_empty() => {
+                return Err(ApiError::invalid_field(
+                    "filters",
+                    "are missing: give at least one, or several sites",
+                ));
+            }
+            None => String::new(),
+            Some(name) if is_site_list(sites) => name
+                .parse::<Timezone>()
+                .map_err(|error| ApiError::invalid_field("timezone", error))?
+                .to_string(),
+            Some(_) => {
+                return Err(ApiError::invalid_field("timezone", "is only for several sites: leave it out"));
+            }
+        };
         check_filters(app, &self.filters)?;
-        Ok(v1::SavedView { name: short_line("name", "name", &self.name)?, filters: self.filters })
+        Ok(v1::SavedView { name: short_line("name", "name", &self.name)?, filters: self.filters, timezone })
     }
 
     async fn exchange(
@@ -53,7 +85,7 @@ impl NewRecord for NewView {
         if let Some(view) = add {
             let record = v1::OwnerRecord {
                 id: format!("{attempt:016x}"),
-                sites: vec![site.clone()],
+                sites: listed_sites(&site).map(str::to_owned).collect(),
                 author: holder.to_owned(),
                 created_ms: app.queries.now().as_unix_ms(),
                 content: Some(Content::View(view)),
@@ -67,15 +99,21 @@ impl NewRecord for NewView {
         }
         let followed = app.peers.settings.wait_until_known().await;
         let followed = followed.ok_or_else(|| ApiError::of(Code::Unavailable, settings::UNKNOWN, None))?;
-        let mut views = Vec::new();
-        if !followed.settings.is_removed(&site) {
-            views.extend(saved_views(&followed.settings.version, &site));
-        }
+        let mut views = Vec::from_iter(saved_views(&followed.settings.version, &site));
+        views.retain(|(record, _)| {
+            record.sites.iter().all(|site| caller.may(Scope::Query, site).is_ok())
+                && record.sites.iter().any(|site| !followed.settings.is_removed(site))
+        });
         views.sort_by_key(|(_, view)| view.name.to_lowercase());
         Ok(json!({ "views": views.into_iter().map(to_json).collect::<Value>() }))
     }
 }
 
 fn to_json((record, view): (&v1::OwnerRecord, &v1::SavedView)) -> Value {
-    json!({ "id": record.id, "name": view.name, "filters": view.filters })
+    let mut json =
+        json!({ "id": record.id, "name": view.name, "sites": record.sites, "filters": view.filters });
+    if !view.timezone.is_empty() {
+        json["timezone"] = json!(view.timezone);
+    }
+    json
 }

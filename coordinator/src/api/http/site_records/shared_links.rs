@@ -3,17 +3,20 @@
 use super::{AppState, FILTERS, MAX_CHARACTERS, NewRecord, check_filters, short_line};
 use crate::api::http::link_gateway::PREFIX;
 use crate::cluster::notes::exchange_links;
+use crate::query::AnswerError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::text::one_line;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::owner::view::link_filters;
+use tidemark_model::data::web::canonical::listed_sites;
+use tidemark_model::owner::view::{conversion_filters, link_filters};
 use tidemark_proto::v1;
 use tidemark_server::access::Caller;
+use tidemark_server::access::token::Scope;
 use tidemark_server::access::token::{hash_secret, new_secret};
 use tidemark_server::http_error::ApiError;
-use tidemark_server::routes::Shape::{List, Object, Text};
+use tidemark_server::routes::Shape::{Boolean, Integer, List, Object, Text};
 use tidemark_server::routes::{Field, Shape};
 use tonic::Code;
 use url::Url;
@@ -28,6 +31,11 @@ const AUTHOR: Field = Field::optional("author", Text).about("The link shows only
 const SECTION: Field = Field::optional("section", Text).about("The link shows only this section.");
 const ORIGINS: Field =
     Field::optional("origins", Shape::TEXTS).about("Origins that may embed the link, and call its routes.");
+const GOALS: Field = Field::optional("goals", Boolean).about("The link also shows conversions and revenue.");
+const BASIS: Field = Field::optional("basis", Boolean)
+    .about("The link also shows the bots and corrections behind its views, and their verification.");
+const SITES: Field =
+    Field::required("sites", Shape::TEXTS).about("Its sites, as far as the caller may read them.");
 const MAKER: Field = Field::optional("maker", Text).about("Token or account that made the link.");
 const LINK: Shape = Object(
     "SharedLink",
@@ -41,6 +49,10 @@ const LINK: Shape = Object(
         SECTION,
         FILTERS,
         ORIGINS,
+        SITES,
+        Field::required("siteCount", Integer),
+        GOALS,
+        BASIS,
     ],
 );
 
@@ -55,6 +67,10 @@ pub(super) struct NewLink {
     filters: Vec<v1::Filter>,
     #[serde(default)]
     origins: Vec<String>,
+    #[serde(default)]
+    goals: bool,
+    #[serde(default)]
+    basis: bool,
 }
 
 impl NewRecord for NewLink {
@@ -62,7 +78,9 @@ impl NewRecord for NewLink {
 
     const NOUN: &str = "link";
     const EXAMPLE: &str = r#"{"name": "Sports desk", "section": "Sport", "expires": "2100-01-01"}"#;
-    const REQUEST: Shape = Object("NewSharedLink", &[NAME, EXPIRES, AUTHOR, SECTION, FILTERS, ORIGINS]);
+    const REQUEST: Shape =
+        Object("NewSharedLink", &[NAME, EXPIRES, AUTHOR, SECTION, FILTERS, ORIGINS, GOALS, BASIS]);
+    const HAS_GROUPS: bool = true;
     const REPLY: Shape = Object(
         "SharedLinks",
         &[
@@ -103,6 +121,8 @@ impl NewRecord for NewLink {
             dimension: dimension.to_owned(),
             value,
             filters: self.filters,
+            shows_goals: self.goals,
+            shows_basis: self.basis,
             origins: self.origins.iter().map(|page| parse_origin(page)).collect::<Result<_, _>>()?,
             ..v1::SharedLink::default()
         };
@@ -111,6 +131,9 @@ impl NewRecord for NewLink {
             let message =
                 "have the kind of request, and a link shows only views of pages: remove that filter";
             return Err(ApiError::invalid_field("filters", message));
+        }
+        if link.shows_goals {
+            conversion_filters(&link_filters(&link)).map_err(AnswerError::from)?;
         }
         Ok(link)
     }
@@ -142,7 +165,7 @@ impl NewRecord for NewLink {
         if let Some(link) = revoked {
             tracing::info!(site = link.site, id = link.id, by, "revoked a shared link");
         }
-        let mut reply = json!({ "links": links.iter().map(to_json).collect::<Value>() });
+        let mut reply = json!({ "links": links.iter().map(|link| to_json(link, caller)).collect::<Value>() });
         if let Some(made) = links.iter().find(|link| link.secret_hash == hash) {
             tracing::info!(site = made.site, id = made.id, by, "made a shared link");
             reply["id"] = json!(made.id);
@@ -183,7 +206,8 @@ fn is_embedding_host(host: &str) -> bool {
         && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
 }
 
-fn to_json(link: &v1::SharedLink) -> Value {
+fn to_json(link: &v1::SharedLink, caller: &Caller) -> Value {
+    let sites = listed_sites(&link.site);
     let mut json = json!({
         "id": link.id,
         "name": one_line(&link.name, " "),
@@ -191,6 +215,10 @@ fn to_json(link: &v1::SharedLink) -> Value {
         "expires": EventTime::from_unix_ms(link.expires_ms).to_string(),
         "filters": link_filters(link),
         "origins": link.origins,
+        "siteCount": sites.clone().count(),
+        "sites": sites.filter(|site| caller.may(Scope::Query, site).is_ok()).collect::<Value>(),
+        "goals": link.shows_goals,
+        "basis": link.shows_basis,
     });
     if !link.maker.is_empty() {
         json["maker"] = json!(one_line(&link.maker, " "));

@@ -48,7 +48,7 @@ pub enum Purpose {
 pub struct ColdRequest {
     /// Use of the rows.
     pub purpose: Purpose,
-    /// Only this site; all sites if not set.
+    /// Only this site, or this list of sites; all sites if not set.
     pub site: Option<String>,
     /// Conditions on events. A field that is not grouped by has the same value in all rows: one that passes.
     pub filters: Vec<Filter>,
@@ -88,7 +88,7 @@ impl ColdRequest {
         let has_known_hashes = !query.corrections.all_moves().any(|(_, moves)| moves.has_unlisted_pages());
         Self {
             purpose: Purpose::Answer,
-            site: query.site.only().map(str::to_owned),
+            site: query.site.listed().map(str::to_owned),
             filters: query.filters.clone(),
             group_by: query.group_by.clone(),
             measures: query.definitions().cloned().collect(),

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::web::canonical::{is_same_site, spellings_in};
+use tidemark_model::data::web::canonical::{lists_site, spellings_in};
 use tidemark_proto::v1;
 
 /// Footer of a table or of rows. Cheap to clone, and worth caching.
@@ -129,13 +129,15 @@ impl Footer {
 
     /// Returns the spellings of a site that a [`Selection`](super::Selection) needs for all its rows.
     pub(crate) fn spellings(&self, site: &str) -> Vec<String> {
-        spellings_in(site, || self.sites())
+        let mut spellings = spellings_in(site, || self.sites());
+        spellings.sort_unstable();
+        spellings
     }
 
     /// Returns the number of rows of a site, or of all sites.
     pub fn count_rows(&self, site: Option<&str>) -> u64 {
         let sites = self.0.groups.iter().flat_map(|group| &group.sites);
-        let sites = sites.filter(|site_rows| site.is_none_or(|site| is_same_site(&site_rows.site, site)));
+        let sites = sites.filter(|site_rows| site.is_none_or(|site| lists_site(site, &site_rows.site)));
         sites.map(|site_rows| u64::from(site_rows.rows)).sum()
     }
 

@@ -128,7 +128,7 @@ impl Frame {
         Arc::new(Self { rewound_to: Some(position.rows), ..self.with_rows(sites, Arc::clone(&self.columns)) })
     }
 
-    /// Returns the ids of all spellings of a site, or of all sites without a name.
+    /// Returns the ids of all spellings of a site or of a list of sites, or without a name those of all sites.
     pub(super) fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
         match site {
             Some(name) if self.sites().eq([name]) => vec![0],

@@ -3,7 +3,9 @@
 //! The *name* of a site has no `www.`, and its international letters are in Unicode. Events count under the name. Stored blocks and tables
 //! can have any *spelling*, and keep it, because their shards follow from it. So whatever selects stored events by site compares names.
 
+use super::site_list::{is_site_list, listed_sites};
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use tidemark_proto::v1::Reason;
 use url::quirks::{domain_to_ascii, domain_to_unicode};
 
@@ -47,6 +49,7 @@ pub fn site_spelling(raw: &str) -> Result<Cow<'_, str>, Reason> {
 pub fn site_name(spelling: &str) -> Cow<'_, str> {
     // `www.com` is a domain of its own. `www.www.a.com` stays too, so that a name is its own name.
     let bare = spelling.strip_prefix(WWW).filter(|bare| bare.contains('.') && !bare.starts_with(WWW));
+    let bare = bare.filter(|bare| !is_site_list(bare));
     let bare = bare.unwrap_or(spelling);
     if !is_international(bare) || bare.len() > MAX_SITE_BYTES {
         return Cow::Borrowed(bare);
@@ -75,21 +78,22 @@ pub fn site_spellings(site: &str) -> Vec<String> {
     spellings
 }
 
-/// Returns the spellings of a site to look up in a table. `stored` lists the sites of the table, and is called only for an international name.
-pub fn spellings_in<'a, I>(site: &str, stored: impl FnOnce() -> I) -> Vec<String>
+/// Returns the spellings to look up in a table, for a site or a [list](super::site_list). `stored` lists the sites of the table, and is called
+/// only for an international name.
+pub fn spellings_in<'a, I>(sites: &str, stored: impl FnOnce() -> I) -> Vec<String>
 where
     I: Iterator<Item = &'a str>,
 {
-    if !is_international(site) {
-        return site_spellings(site);
+    if !is_international(sites) {
+        return listed_sites(sites).flat_map(site_spellings).collect();
     }
-    let name = site_name(site);
-    stored().filter(|spelling| site_name(spelling) == name).map(str::to_owned).collect()
+    let names: BTreeSet<Cow<'_, str>> = listed_sites(sites).map(site_name).collect();
+    stored().filter(|spelling| names.contains(&site_name(spelling))).map(str::to_owned).collect()
 }
 
-/// Returns true if a list has some spelling of a site.
-pub fn has_site(stored: &[String], site: &str) -> bool {
-    spellings_in(site, || stored.iter().map(String::as_str)).iter().any(|spelling| stored.contains(spelling))
+/// Returns true if `stored` has some spelling of a site, or of any site of a list.
+pub fn has_site(stored: &[String], sites: &str) -> bool {
+    spellings_in(sites, || stored.iter().map(String::as_str)).iter().any(|spelling| stored.contains(spelling))
 }
 
 pub(super) fn is_international(site: &str) -> bool {
