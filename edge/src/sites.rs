@@ -22,6 +22,8 @@ pub struct Sites {
     has_removed: bool,
     /// Removed sites. Their pages do not pass to the domain above them.
     removed: BTreeSet<String>,
+    /// Parameters of the sites' own searches, by the names that all spellings of a site share.
+    search_parameters: BTreeMap<String, String>,
 }
 
 /// Origins whose pages may send events of a site.
@@ -84,7 +86,7 @@ impl Sites {
     }
 
     /// Returns these sites with the lines of those that owners have added. An empty line stands for a removed one, and `#NAME` names it.
-    /// A site that is here already keeps its origins.
+    /// `?SITE=?NAME` names the parameter of a search. A site that is here already keeps its origins.
     pub(crate) fn with_added(&self, lines: &str) -> Self {
         // A line that a later release has written must not cost the other sites their events.
         let valid = lines.lines().filter(|&line| Self::parse([line]).is_ok());
@@ -92,10 +94,17 @@ impl Sites {
         let mut all = self.clone();
         all.has_removed = lines.lines().any(str::is_empty);
         all.removed = lines.lines().filter_map(|line| line.strip_prefix('#')).map(str::to_owned).collect();
+        let searches = lines.lines().filter_map(|line| line.strip_prefix('?')?.split_once("=?"));
+        all.search_parameters =
+            searches.map(|(site, name)| (canonical::site_name(site).into_owned(), name.to_owned())).collect();
         all.sandboxed.extend(added.sandboxed.into_iter().filter(|site| self.known(site).is_none()));
         all.added.extend(added.origins.keys().filter(|site| self.known(site).is_none()).cloned());
         all.origins.extend(added.origins.into_iter().filter(|(site, _)| self.known(site).is_none()));
         all
+    }
+
+    pub(crate) fn search_parameter(&self, site: &str) -> Option<&str> {
+        self.search_parameters.get(&*canonical::site_name(site)).map(String::as_str)
     }
 
     /// Reports if there are no sites.

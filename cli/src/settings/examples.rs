@@ -48,6 +48,8 @@ const REMARKS: &[(&str, &str)] = &[
     ("visit_term", "utm_term of the visit's first view"),
     ("depth_marks", "first and last quarter mark of the text that the reader has just passed, like 0-50"),
     ("access_log", "name of the imported log that the event comes from"),
+    ("reader_cohort", "week and channel of the first visit, at a reader's first view of each week"),
+    ("search_term", "words typed into the site's own search, if its owner has named the parameter"),
     ("visit_entry", "first page of the visit"),
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),
@@ -72,6 +74,9 @@ const REMARKS: &[(&str, &str)] = &[
     ("depth_views", "views whose depth was measured"),
     ("imported_views", "views that another product counted, not part of views"),
     ("imported_visitors", "its visitors, added up over pages and days"),
+    ("daily_views", "views whose visitor is known only for a day"),
+    ("weekly_readers", "readers of each whole week; only with data-storage"),
+    ("monthly_readers", "readers of each whole month; only with data-storage"),
 ];
 
 /// Setting with the values that a file shows: its default, or else its example.

@@ -40,6 +40,9 @@ pub(crate) fn line(facts: &v1::Facts) -> String {
     }
     parts.push(freshness(facts));
     parts.push(format!("{} late, {} rejected", thousands(facts.late), thousands(facts.rejected)));
+    if facts.daily_visitors {
+        parts.push("the visitors of each day are added up".to_owned());
+    }
     parts.extend(exactness(facts));
     if !facts.capped.is_empty() {
         parts.push(format!("{} over the limit: rare values are in (other)", facts.capped.join(", ")));
@@ -97,6 +100,8 @@ fn freshness(facts: &v1::Facts) -> String {
 
 fn exactness(facts: &v1::Facts) -> Option<String> {
     let mut errors: Vec<(&String, &f64)> = facts.errors.iter().collect();
+    // A sum of daily visitors is not the exact number of people.
+    errors.retain(|&(_, &error)| error > 0.0 || !facts.daily_visitors);
     errors.sort_by_key(|(name, _)| name.as_str());
     let errors = errors.into_iter().map(|(name, &error)| {
         if error > 0.0 { format!("{name} ±{}", percentage(error)) } else { format!("{name} exact") }
@@ -108,6 +113,13 @@ fn exactness(facts: &v1::Facts) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn added_up_visitors_are_not_called_exact() {
+        let errors = [("visitors".into(), 0.0)].into();
+        let text = line(&v1::Facts { daily_visitors: true, errors, ..v1::Facts::default() });
+        assert!(text.ends_with("the visitors of each day are added up"), "{text}");
+    }
 
     #[test]
     fn a_complete_answer_has_its_freshness_and_its_errors() {

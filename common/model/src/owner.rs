@@ -250,6 +250,7 @@ impl Settings {
     /// Returns the added sites in the form of an edge's setting `sites`. The hosts of moves may send events, too.
     ///
     /// An empty line stands for removed sites. Their events that name no site must not count for the last one that is left.
+    /// `?SITE=?NAME` names the parameter of a site's own search.
     pub fn edge_sites(&self, is_permitted: impl Fn(&str) -> bool) -> Vec<String> {
         let added =
             self.version.records.iter().filter(|record| matches!(record.content, Some(Content::Site(_))));
@@ -264,6 +265,9 @@ impl Settings {
             let origins =
                 BTreeSet::from_iter(site.origins.iter().chain(hosts).filter(|origin| !origin.is_empty()));
             lines.push(name.to_owned());
+            if !site.search_parameter.is_empty() {
+                lines.push(format!("?{name}=?{}", site.search_parameter));
+            }
             if !origins.is_empty() {
                 // Named origins replace the site's own pages.
                 let own = correction::origins_of_host(name);

@@ -11,7 +11,6 @@ import { FilterChips } from "./frame/filter-chips";
 import { Ranges, Versus } from "./frame/ranges";
 import { ReportHead } from "./frame/report-head";
 import { SHORTCUTS, VIEW_TRAITS, applicableFilters, isInLink, shownFilters } from "./frame/views";
-import { Help } from "./frame/help";
 import { readableUrl } from "./text/names";
 import { Refusal } from "./parts/problems";
 import { shownText } from "./text/shown-text";
@@ -33,6 +32,7 @@ import { hasSeveral, isList, shownSites, splitSites } from "./state/groups";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
 const SavedViews = lazy(async () => (await import("./frame/saved-views")).SavedViews);
+const Help = lazy(async () => (await import("./frame/help")).Help);
 const Basis = lazy(async () => (await import("./frame/basis")).Basis);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);

@@ -177,6 +177,8 @@ struct FactsJson {
     why: Vec<v1::Why>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     five_minute_times: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    daily_visitors: bool,
 }
 
 #[derive(Serialize)]
@@ -242,6 +244,7 @@ impl FactsJson {
             corrections: facts.corrections.clone(),
             why: facts.why.clone(),
             five_minute_times: facts.five_minute_times,
+            daily_visitors: facts.daily_visitors,
         }
     }
 }

@@ -31,6 +31,7 @@ use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::token::Scope;
 use tidemark_server::access::{Caller, Forbidden};
 
+/// `reader_cohort` is absent on purpose: a small cohort can be one person, whose later visits a link would show.
 const DIMENSIONS: &[&str] = &[
     "author",
     "browser",
@@ -73,6 +74,7 @@ const MEASURES: &[&str] = &[
     "exits",
     "link_clicks",
     "load_ms",
+    "monthly_readers",
     "read_depth",
     READING,
     "shares",
@@ -83,6 +85,7 @@ const MEASURES: &[&str] = &[
     "visit_views",
     "visitors",
     "visits",
+    "weekly_readers",
 ];
 
 /// Part of a site that a link shows.

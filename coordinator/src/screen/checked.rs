@@ -8,7 +8,7 @@ pub(crate) use live::LiveQuery;
 
 use super::facts::FEW_PAGES;
 use super::references::{self, Reference};
-use super::{Asker, ScreenService, add_gaps, goals, pages, past, revenue, site_limit, usual};
+use super::{Asker, ScreenService, add_gaps, daily_visitors, goals, pages, past, revenue, site_limit, usual};
 use crate::admission::{Held, rows_bytes, run_in_place};
 use crate::query::link_scope::{LinkQuery, LinkScope, redact_error};
 use crate::query::{AnswerError, QueryService, RefreshCache, has_long_range, request_bytes};
@@ -160,7 +160,10 @@ impl CheckedQuery {
                 let hint = sender_hint(self.wire(), asker.schema(), &answer.value);
                 answer.value.facts.get_or_insert_default().hints.extend(hint.map(str::to_owned));
             }
-            asker.note_corrections(&current.plan, answer.value.facts.get_or_insert_default());
+            let facts = answer.value.facts.get_or_insert_default();
+            facts.daily_visitors =
+                daily_visitors::are_added_up(asker, &current.plan.query, facts).await == Some(true);
+            asker.note_corrections(&current.plan, facts);
             Ok(answer)
         };
         answering.await.map_err(|error| self.redact(error))

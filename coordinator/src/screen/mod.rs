@@ -13,6 +13,7 @@ mod asker;
 mod basis;
 mod checked;
 mod corrections;
+mod daily_visitors;
 mod facts;
 mod funnel;
 mod goal_pattern;

@@ -43,3 +43,9 @@ export function expectedTotals(steps) {
   }
   return { views, visitors: days.size, gifts: new Set(steps.flatMap(({ gift }) => gift ?? [])).size };
 }
+
+/** Returns the numbers of weeks and of months in which a reader has seen a page. Weeks begin on Monday, and 1970 began on a Thursday. */
+export function expectedPeriods({ steps }) {
+  const times = steps.filter(({ seen }) => seen && !seen.isError).map(({ at }) => at);
+  return [times.map((at) => Math.floor((at / DAY + 3) / 7)), times.map((at) => new Date(at).getUTCMonth())].map((periods) => new Set(periods).size);
+}

@@ -9,7 +9,7 @@ import { chromium } from "playwright-core";
 import { AS_READER, until } from "../world.mjs";
 import { ChromiumProfile } from "./chromium.mjs";
 import { Cluster } from "./cluster.mjs";
-import { expectedSales, expectedTotals } from "./model.mjs";
+import { expectedPeriods, expectedSales, expectedTotals } from "./model.mjs";
 import { sitePages } from "./pages.mjs";
 import { Reader } from "./reader.mjs";
 import { SmallBrowser } from "./small-browser.mjs";
@@ -122,6 +122,16 @@ for (const { site, walks, end = Infinity } of [...COUNTED, CHECKED[0]].filter(({
       const counted = { views: view?.[2], visitors: view?.[3], gifts: (gift?.[2] ?? 0) + (german?.[2] ?? 0) };
       const expected = expectedTotals(walk.steps.filter(({ at }) => at < end));
       assert.deepEqual(counted, expected, `${walk}\n${differences(expected, counted)}`);
+    }
+  });
+}
+
+for (const { site, walks, hasStorage } of COUNTED.filter(({ walks }) => walks.length > 0)) {
+  test(`a browser with storage is one reader of each week and month at ${site}`, async () => {
+    const { rows } = await cluster.ask("/v1/query", { site, from: "-40d", groupBy: "seed", measures: "weekly_readers,monthly_readers", limit: 10_000 });
+    for (const walk of walks) {
+      const [, ...counted] = rows.find(([seed]) => seed === `${walk.seed}`);
+      assert.deepEqual(counted, hasStorage ? expectedPeriods(walk) : [0, 0], `${walk}`);
     }
   });
 }

@@ -4,6 +4,7 @@
 
 pub(crate) mod geo;
 pub(crate) mod place;
+mod search;
 mod visit;
 pub(crate) mod visitor;
 
@@ -24,15 +25,16 @@ use std::net::IpAddr;
 use tidemark_model::data::events::event::{OTHER_REQUEST, TimeRules, check_kind, check_value};
 use tidemark_model::data::events::refund::stored_value;
 use tidemark_model::data::events::sender_clock::time_by_receiver;
-use tidemark_model::data::schema::PREVIOUS_URL;
+use tidemark_model::data::schema::{PREVIOUS_URL, SEARCH_TERM};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::{self, KeepParams};
 use tidemark_model::data::web::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
+use tidemark_model::data::web::visitor::DAILY_VIEW;
 use tidemark_model::data::web::visits;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
-use visitor::Visitors;
+use visitor::{VisitorMode, Visitors};
 
 /// Usual numbers of dimensions from the request, from a referrer, and from a story. Unused room costs page faults while events wait for their batch.
 const REQUEST_DIMENSIONS: usize = 5;
@@ -192,6 +194,13 @@ impl EventBuilder {
             let previous = enrich::previous_url(referrer, page, context.site, &self.keep_params, &parameters);
             set(PREVIOUS_URL, previous.map(|url| texts.add(&url)));
         }
+        if is_page
+            && is_of_person
+            && !query.is_empty()
+            && let Some(parameter) = self.sites.get().search_parameter(context.site)
+        {
+            set(SEARCH_TERM, search::term(query, parameter).map(Bytes::from));
+        }
         for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
             set(name, Some(texts.add(value)));
         }
@@ -216,6 +225,10 @@ impl EventBuilder {
         } else {
             0
         };
+        let is_daily_view = is_page
+            && is_of_person
+            && visitor_hash != 0
+            && matches!(self.visitors.mode, VisitorMode::Daily { .. });
         let mut event = v1::Event {
             site: texts.add(context.site),
             url: texts.add(url.as_deref().unwrap_or(&posted.url)),
@@ -224,7 +237,7 @@ impl EventBuilder {
             visitor: texts.add(&posted.visitor),
             visitor_hash,
             dimensions,
-            values: Vec::with_capacity(posted.values.len() + visits::VALUES),
+            values: Vec::with_capacity(posted.values.len() + visits::VALUES + usize::from(is_daily_view)),
             properties: texts.add(&posted.properties),
             ..v1::Event::default()
         };
@@ -243,6 +256,7 @@ impl EventBuilder {
         }
         let values = std::mem::take(&mut posted.values);
         event.values.extend(values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
+        event.values.extend(is_daily_view.then(|| ValuesEntry { key: DAILY_VIEW.into(), value: 1 }));
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
         let visit = if rejected.is_some() || context.is_retry {
             VisitOf::Nobody

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::calendar::Timezone;
+use tidemark_model::data::calendar::{Calendar, Timezone};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::site_name;
 use tidemark_model::data::web::salts::SiteSalts;
@@ -45,7 +45,13 @@ impl Salts {
     }
 
     pub(crate) fn timezone(&self, site: &str) -> Timezone {
-        self.state.lock().sites.get(&*site_name(site)).map(|salts| salts.timezone.clone()).unwrap_or_default()
+        self.calendar(site).timezone
+    }
+
+    pub(crate) fn calendar(&self, site: &str) -> Calendar {
+        let state = self.state.lock();
+        let Some(salts) = state.sites.get(&*site_name(site)) else { return Calendar::default() };
+        Calendar { timezone: salts.timezone.clone(), week_start: salts.week_start }
     }
 
     /// Returns the salt of a local date. If that is gone, today's stands in.

@@ -20,6 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use texts::VisitTexts;
 use tidemark_model::cluster::quota::fair_tables::{Evictions, FairTables};
+use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::events::event::TimeRules;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::visits::{
@@ -155,14 +156,14 @@ impl Visits {
         let unanswered = trail.take_if(|_| !has_session).map(Trail::into_pages).unwrap_or_default();
         let mut post = PlacedPost {
             now_ms: now.as_unix_ms(),
-            timezone: self.salts.timezone(site),
+            calendar: self.salts.calendar(site),
             ..PlacedPost::default()
         };
         let mut doubts = Vec::new();
         let mut in_order: Vec<(usize, &mut v1::Event)> = events.iter_mut().enumerate().collect();
         in_order.sort_by_key(|(_, event)| event.time_ms);
         self.lock().update(site, |visits| {
-            let mut state = trail.as_mut().map(|trail| trail.replay(visits));
+            let mut state = trail.as_mut().map(|trail| trail.replay(visits, &post.calendar));
             for (at, event) in in_order {
                 match (&by_event[at], state.as_deref_mut()) {
                     (VisitOf::Nobody, _) => {}
@@ -229,7 +230,7 @@ impl Visits {
         if texts::is_from_memory(text) {
             visits.add_late_pages(&mut visit, event);
         }
-        visit.credit(event, &post.timezone)
+        visit.credit(event, &post.calendar.timezone)
     }
 
     /// Credits a sale by the pages that have arrived until now. Returns true if none seems to be missing.
@@ -295,10 +296,10 @@ impl Trail {
     }
 
     /// Returns the state after the steps.
-    fn replay(&mut self, visits: &VisitTracker) -> &mut CarriedVisit {
+    fn replay(&mut self, visits: &VisitTracker, calendar: &Calendar) -> &mut CarriedVisit {
         for step in &self.steps {
             if let VisitOf::Session(session, clues) = &step.visit {
-                visits.replay(&mut self.state, &step.event, *session, clues);
+                visits.replay(&mut self.state, &step.event, *session, clues, calendar);
             }
         }
         &mut self.state

@@ -1,5 +1,7 @@
 //! Readers on their way to a sale. Pages below `/s` are stories, and `/gone` is an error page.
 
+mod returns;
+
 use super::budget::MemoryBudget;
 use super::*;
 use crate::event::tests::{builder, context};
@@ -335,8 +337,11 @@ fn a_reader_is_one_visitor_of_each_local_day_and_a_visit_outlasts_every_midnight
     const HOUR: i64 = 3_600_000;
     for key in [None, KEY] {
         let edge = TestEdge::start(key, MemoryBudget::default());
-        let zone =
-            v1::SiteSalts { site: "a.example".into(), timezone: "Asia/Tokyo".into(), salts: Vec::new() };
+        let zone = v1::SiteSalts {
+            site: "a.example".into(),
+            timezone: "Asia/Tokyo".into(),
+            ..v1::SiteSalts::default()
+        };
         edge.memory.salts.merge(&[zone], EventTime::from_unix_ms(MIDNIGHT));
         let midnight = 15 * HOUR;
         let views =

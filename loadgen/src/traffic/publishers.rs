@@ -317,6 +317,8 @@ mod tests {
                 "depth_marks",
                 "link_place",
                 "link_url",
+                "reader_cohort",
+                "search_term",
                 "visit_content",
                 "visit_medium",
                 "visit_term"

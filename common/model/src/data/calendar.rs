@@ -80,6 +80,13 @@ impl FromStr for Timezone {
     }
 }
 
+/// Returns the year, month and day of a [date](Timezone::date).
+pub(crate) fn civil_date(date: i64) -> Date {
+    TimeZone::UTC
+        .to_datetime(timestamp(EventTime::from_unix_ms(date.saturating_mul(DAY_SECONDS * 1000))))
+        .date()
+}
+
 /// Error of an unknown time zone.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} is not a time zone: {hint}give an IANA name like America/New_York, or UTC", quoted(.name))]
@@ -94,6 +101,13 @@ pub struct WeekStart(Weekday);
 
 /// Names of weekdays, from Monday.
 const WEEKDAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+
+impl WeekStart {
+    /// Returns the first day of the week of a [date](Timezone::date).
+    pub fn on_or_before(self, date: i64) -> i64 {
+        date - i64::from(civil_date(date).weekday().since(self.0))
+    }
+}
 
 impl Default for WeekStart {
     fn default() -> Self {

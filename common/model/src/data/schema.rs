@@ -16,8 +16,10 @@ use crate::data::events::event::OTHER_REQUEST;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::moments::VisitorPart;
+use crate::data::web::visitor::DAILY_VIEW;
 use crate::data::web::visits::{
-    RECENT_STORY, VISIT_CHANNEL, VISIT_CONTENT, VISIT_ENTRY, VISIT_MEDIUM, VISIT_STORY, VISIT_TERM, is_mark,
+    MONTHLY_READER, READER_COHORT, RECENT_STORY, VISIT_CHANNEL, VISIT_CONTENT, VISIT_ENTRY, VISIT_MEDIUM,
+    VISIT_STORY, VISIT_TERM, WEEKLY_READER, is_mark,
 };
 use crate::data::wire::is_same_text;
 use std::collections::BTreeSet;
@@ -25,7 +27,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 36] = [
+pub const DEFAULT_DIMENSIONS: [&str; 38] = [
     "referrer",
     "channel",
     "campaign",
@@ -62,10 +64,15 @@ pub const DEFAULT_DIMENSIONS: [&str; 36] = [
     VISIT_TERM,
     DEPTH_MARKS,
     ACCESS_LOG,
+    READER_COHORT,
+    SEARCH_TERM,
 ];
 
 /// Dimension with the name of the imported log that an event comes from, by which an owner can undo that import.
 pub const ACCESS_LOG: &str = "access_log";
+
+/// Dimension with the words that a reader has typed into the site's own search.
+pub const SEARCH_TERM: &str = "search_term";
 
 /// Dimension with the first and last of the marks 0, 25, 50, 75 and 100 percent that a view has passed since its previous event, like `0-50`.
 pub const DEPTH_MARKS: &str = "depth_marks";
@@ -77,7 +84,7 @@ pub const PREVIOUS_URL: &str = "previous_url";
 pub const LINK_URL: &str = "link_url";
 
 /// Measures of the default schema. New ones go to the end.
-pub const DEFAULT_MEASURES: [&str; 18] = [
+pub const DEFAULT_MEASURES: [&str; 21] = [
     "views=count(view)",
     "visitors=unique(visitor)",
     "engaged_ms=sum(engaged_ms)",
@@ -96,6 +103,23 @@ pub const DEFAULT_MEASURES: [&str; 18] = [
     "depth_views=sum(depth_start)",
     "imported_views=sum(imported_views)",
     "imported_visitors=sum(imported_visitors)",
+    "daily_views=sum(daily_view)",
+    "weekly_readers=sum(weekly_reader)",
+    "monthly_readers=sum(monthly_reader)",
+];
+
+/// Default dimensions, values and measures that no event had before they had columns. So no answer lacks them, and no list in settings needs
+/// them. Exports have them last.
+const OPTIONAL_DEFAULTS: [&str; 9] = [
+    ACCESS_LOG,
+    READER_COHORT,
+    SEARCH_TERM,
+    DAILY_VIEW,
+    WEEKLY_READER,
+    MONTHLY_READER,
+    "daily_views",
+    "weekly_readers",
+    "monthly_readers",
 ];
 
 /// Default measures that only imports fill.
@@ -113,8 +137,19 @@ pub(crate) fn is_automatic_dimension(name: &str) -> bool {
 pub const REVENUE: &str = "revenue_cents";
 
 /// Values that edges, trackers and log imports add by themselves.
-const AUTOMATIC_VALUES: [&str; 8] =
-    ["bytes", "depth_gain", "depth_start", "engaged_ms", "load_ms", "visit_ms", "visit_start", "visit_view"];
+const AUTOMATIC_VALUES: [&str; 11] = [
+    "bytes",
+    DAILY_VIEW,
+    "depth_gain",
+    "depth_start",
+    "engaged_ms",
+    "load_ms",
+    MONTHLY_READER,
+    "visit_ms",
+    "visit_start",
+    "visit_view",
+    WEEKLY_READER,
+];
 
 /// Largest number of dimensions.
 pub const MAX_DIMENSIONS: usize = 64;

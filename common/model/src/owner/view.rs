@@ -8,7 +8,7 @@ use crate::data::excerpt::quoted;
 use crate::data::schema::{KIND_FIELD, Schema};
 use crate::data::time::EventTime;
 use crate::data::web::canonical::listed_sites;
-use crate::data::web::visits::VISIT_STORY;
+use crate::data::web::visits::{READER_COHORT, VISIT_STORY};
 use crate::query::condition::filter_by;
 use crate::query::{Query, QueryError, kind_filter_name};
 use prost::Message as _;
@@ -121,6 +121,9 @@ pub fn check_filters(filters: &[v1::Filter], schema: &Schema, now: EventTime) ->
                 "have {name}, which is not a dimension of pages or readers: remove that filter"
             ));
         }
+        if filter.dimension == READER_COHORT && !schema.is_own_default(READER_COHORT) {
+            return refuse(format!("have {name}, which can single out a person: remove that filter"));
+        }
         if !has_one_plain_condition(filter) {
             return refuse(format!(
                 "have a condition on {name} that is not supported here: give one of in, notIn and containsAnyCase"
@@ -175,6 +178,7 @@ mod tests {
             (&["site=other.example"], "is not a dimension of pages"),
             (&["url.author=Ann"], "is not a dimension of pages"),
             (&["goal=Sales"], "is not a dimension of pages"),
+            (&["reader_cohort=2026-11-30 email"], "single out a person"),
             (&["url^=/sport"], "is not supported"),
             (&["tag=a", "tag=b"], "two lists"),
         ] {

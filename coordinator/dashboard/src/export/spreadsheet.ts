@@ -4,10 +4,10 @@ import { own } from "../data/own";
 import type { Scope } from "../queries";
 import { TITLE } from "../queries/pages";
 import { isAdHoc, mainMeasure } from "../state/schema";
-import { zoneTitle } from "../state/zone";
+import { inputOf, zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";
 import { measureTitle } from "../text/measures";
-import { dimensionTitle, valueName } from "../text/names";
+import { dimensionTitle, publicationOf, valueName } from "../text/names";
 
 export interface SheetOptions {
   /** Columns to keep. The default is all. */
@@ -19,6 +19,9 @@ export interface SheetOptions {
 type SheetScope = Pick<Scope, "schema" | "range" | "audience">;
 type Column = [heading: string, cell: (row: Entry) => string | number | null];
 
+const PUBLISHED = "url.published_at";
+/** Headings of a page's metadata, which follows its numbers. */
+const METADATA = { [PUBLISHED]: "Published", "url.author": "Authors", "url.section": "Section", "url.tag": "Tags" };
 const COMPARISONS: Record<string, string> = { usual: "usual", low: "usual from", high: "usual to" };
 /** Formulas of spreadsheets refer to headings, so files keep these when a screen changes its words. */
 export const FIXED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
@@ -31,7 +34,16 @@ export function sheetOf(rows: Entry[], scope: SheetScope, { columns: kept, headi
     return [own(headings, name) ?? heading, cell];
   });
   if (rows.some((row) => row[TITLE])) columns.unshift(["Headline", (row) => text(row, TITLE)]);
+  for (const [name, heading] of Object.entries(METADATA)) {
+    if (rows.some((row) => row[name])) columns.push([heading, (row) => metadataCell(name, text(row, name))]);
+  }
   return rows.map((row) => Object.fromEntries(columns.map(([heading, cell]) => [heading, cell(row)])));
+}
+
+/** Spreadsheets read a time as a date only without its offset. */
+function metadataCell(name: string, value: string): string {
+  const published = name === PUBLISHED && value.includes(":") ? publicationOf(value) : undefined;
+  return published === undefined ? value : inputOf(published).replace("T", " ");
 }
 
 function columnOf(name: string, names: string[], scope: SheetScope): Column {

@@ -7,7 +7,7 @@ import { authorization } from "./token";
 export type Role = "viewer" | "editor" | "owner";
 
 interface Contents {
-  site: { timezone: string; origins: string[] };
+  site: { timezone: string; origins: string[]; searchParameter: string };
   /** A restored backup has no `eraseAt`. */
   removal: { eraseAt: string | null; isErased: boolean };
   person: {
@@ -100,7 +100,7 @@ export type Selection = { events: HiddenEvents & { ongoing?: boolean } } | { ord
 type Move = Partial<Record<"page" | "host", { from: string; to: string }>>;
 
 interface NewRecords {
-  sites: { site: string; timezone: string; origins: string[] };
+  sites: { site: string; timezone: string; origins: string[]; searchParameter: string };
   removals: { site: string; confirmation: string };
   people: { id?: string; name: string; role: Role; sites: string[]; link?: false };
   tokens: { site: string; name: string };

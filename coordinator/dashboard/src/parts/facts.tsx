@@ -6,6 +6,7 @@ import { UNLISTED, VISIT_PAGES } from "../queries/panels";
 import { useSharedLink } from "../state/shared-link";
 import { zoneTitle } from "../state/zone";
 import { completenessOf } from "../answers/completeness";
+import { DAILY_VISITORS } from "../text/measures";
 import { dimensionTitle } from "../text/names";
 import { counted, duration, share } from "../text/format";
 import { appliedCorrections } from "../text/corrections";
@@ -98,6 +99,7 @@ export function AnswerFacts({ facts, answers }: FactsProps) {
     <div class="facts" data-testid="facts">
       {!(isComplete && appliedCorrections(answers).length > 0) && <span>{text}</span>}
       {Number(facts.rejected) > 0 && <span>{counted(Number(facts.rejected), "events")} rejected, and not counted</span>}
+      {Object.values(answers).some((answer) => answer?.facts?.dailyVisitors) && <span>{DAILY_VISITORS}</span>}
       <span title="Set by the time zone of the site">Days and times are in {zoneTitle()}</span>
       {facts.otherDays.map(({ timezone, until }) => (
         <span key={timezone} title="These days were stored before the site had its present time zone">

@@ -10,6 +10,7 @@ import { hasSeveral } from "../state/groups";
 import { IMPORTED_VIEWS, isAdditive, readingMeasure } from "../state/schema";
 import { NONE, exact } from "../text/format";
 import {
+  DAILY_VISITORS,
   READING_HINT,
   READING_NOW,
   READING_TIME,
@@ -72,6 +73,9 @@ export function Figures({ answers, scope, without = [] }: Props) {
             value={totals ? measureFormat(measure)(value ?? (isCount(measure) ? 0 : null)) : NONE}
             estimate={{ answer: totals, measure }}
           >
+            {totals?.facts?.dailyVisitors && scope.schema.measures.get(measure) === "unique" && (
+              <div title={DAILY_VISITORS}>days added up</div>
+            )}
             {ifComplete(totals) && (
               <Comparison ended={ended} usual={usual} scope={scope} measure={measure} count={count} />
             )}

@@ -3,7 +3,7 @@
 // Each dimension of the schema has a place. An `UNLISTED` dimension has one only if the address names it.
 
 import { READER_DIMENSIONS } from "../state/readers";
-import { ACCESS_LOG, type Schema, isAdHoc, isConversion } from "../state/schema";
+import { ACCESS_LOG, READER_COHORT, SEARCH_TERM, type Schema, isAdHoc, isConversion } from "../state/schema";
 import type { Scope } from "./index";
 import { hasSeveral } from "../state/groups";
 
@@ -42,7 +42,16 @@ const BYLINE = ["section", "author", "tag"];
  * Dimensions that serve other parts of the page: their values are times, addresses, positions and files, which make
  * no list.
  */
-export const UNLISTED = ["published_at", "previous_url", "link_place", "link_url", "depth_marks", ACCESS_LOG];
+export const UNLISTED = [
+  "published_at",
+  "previous_url",
+  "link_place",
+  "link_url",
+  "depth_marks",
+  ACCESS_LOG,
+  READER_COHORT,
+  SEARCH_TERM,
+];
 export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**
  * Last tabs of the content. As defaults they serve the Goals view, but a schema may have own dimensions of these names.

@@ -30,6 +30,14 @@ export const IMPORTED_VIEWS = "imported_views";
 /** Dimension with the name of the imported log that an event comes from. */
 export const ACCESS_LOG = "access_log";
 
+/** First views of weeks and of months. Their sums are readers only in steps of that length. */
+export const WEEKLY_READERS = "weekly_readers";
+export const MONTHLY_READERS = "monthly_readers";
+/** Dimension with the week and the channel of a reader's first visit, like "2026-11-30 search". */
+export const READER_COHORT = "reader_cohort";
+/** Dimension with the words that a reader has typed into the site's own search. */
+export const SEARCH_TERM = "search_term";
+
 /** Sum of all amounts. A cell has no number if its amounts have several currencies. */
 export const REVENUE_CENTS = "revenue_cents";
 
@@ -61,11 +69,16 @@ const INGREDIENTS = [
   IMPORTED_VIEWS,
   "imported_visitors",
 ];
+/** Sums of marks. A schema may have other measures under these names. */
+const MARKS = ["daily_views", WEEKLY_READERS, MONTHLY_READERS];
 
 /** Returns the measures that a chart offers. An address can name the others, too. */
 export function offeredMeasuresOf(schema: Schema): string[] {
+  const isMark = (name: string) => MARKS.includes(name) && schema.measures.get(name) === "sum";
   // The other load times have a card of their own.
-  return measuresOf(schema).filter((name) => !INGREDIENTS.includes(name) && !/^load_ms\.(?!p50)/.test(name));
+  return measuresOf(schema).filter(
+    (name) => !INGREDIENTS.includes(name) && !isMark(name) && !/^load_ms\.(?!p50)/.test(name),
+  );
 }
 
 /** Returns the dimensions of the Authors view that the schema has. */

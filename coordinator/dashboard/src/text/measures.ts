@@ -7,6 +7,8 @@ import { bytes, capital, duration, exact, fine, fixedShare, short } from "./form
 
 export const READING_NOW = "Reading now";
 export const READING_HINT = "Visitors of the last five minutes, each on their latest page";
+export const DAILY_VISITORS =
+  "The visitors of each day are added up: a person who came on three days counts three times";
 export const READING_TIME = "Reading time";
 
 const TITLES: Record<string, string> = {

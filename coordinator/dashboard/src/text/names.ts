@@ -38,6 +38,8 @@ const TITLES: Record<string, [one: string, many: string]> = {
   visit_story: ["Last story of the visit", "Last stories"],
   recent_story: ["Last story of 30 days", "Last stories of 30 days"],
   request: ["Kind of request", "Kinds of requests"],
+  reader_cohort: ["First visit", "First visits"],
+  search_term: ["Search term", "Search terms"],
   access_log: ["Access log", "Access logs"],
   status: ["Status", "Status codes"],
   visit_source: ["Source", "Sources"],

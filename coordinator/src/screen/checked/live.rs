@@ -9,10 +9,11 @@ use crate::cluster::routing::ReadRouting;
 use crate::query::{AnswerError, FollowedQuery, QueryService, RefreshCache};
 use crate::screen::facts::Shown;
 use crate::screen::repeats::Repeats;
-use crate::screen::{Asker, is_lasting};
+use crate::screen::{Asker, daily_visitors, is_lasting};
 use futures::future::OptionFuture;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::query::change::EncodedAnswer;
 use tidemark_model::query::stories::codes::{all_codes, has_codes};
@@ -20,6 +21,9 @@ use tidemark_model::query::stories::fields::KnownPages;
 use tidemark_model::query::stories::labels::{LabelledRows, Labels};
 use tidemark_proto::v1;
 use tokio::time::Instant;
+
+/// Only the days before today decide on the fact `daily_visitors`, and they seldom change.
+const DAILY_VISITORS_INTERVAL: Duration = Duration::from_mins(5);
 
 /// `None` if the answer is known to be the last one.
 type NextAnswer = Option<Held<EncodedAnswer>>;
@@ -41,6 +45,8 @@ pub(crate) struct LiveQuery {
     needed_only_nodes: bool,
     /// True if the last answer left out rows, and had no gap that may close.
     was_truncated: bool,
+    /// The fact `daily_visitors`, and the time of its next check.
+    daily_visitors: Option<(EventTime, bool)>,
     needs_polling: bool,
 }
 
@@ -54,6 +60,7 @@ impl LiveQuery {
             is_loading: true,
             needed_only_nodes: false,
             was_truncated: false,
+            daily_visitors: None,
             needs_polling: false,
             cache: RefreshCache::default(),
             repeats: Arc::default(),
@@ -91,9 +98,20 @@ impl LiveQuery {
             labels.needs_polling = self.repeats.needs_polling.swap(false, Ordering::Relaxed);
         }
         if let Some(answer) = &mut next {
+            self.note_daily_visitors(&asker, &mut answer.value.facts).await;
             asker.note_corrections(&self.checked.plan, &mut answer.value.facts);
         }
         Ok(next)
+    }
+
+    async fn note_daily_visitors(&mut self, asker: &Asker, facts: &mut v1::Facts) {
+        if self.daily_visitors.is_none_or(|(next_check, _)| next_check <= asker.now())
+            && let Some(are_added_up) =
+                daily_visitors::are_added_up(asker, &self.checked.plan.query, facts).await
+        {
+            self.daily_visitors = Some((asker.now().plus(DAILY_VISITORS_INTERVAL), are_added_up));
+        }
+        facts.daily_visitors = self.daily_visitors.is_some_and(|(_, are_added_up)| are_added_up);
     }
 
     /// Answers from increments. Returns `None` if that needs a refresh, which also reports any error.

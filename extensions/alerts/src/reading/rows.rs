@@ -45,6 +45,10 @@ impl Rows {
         self.0.facts.as_ref().is_some_and(|facts| !facts.versus_hardly_counted)
     }
 
+    pub(crate) fn has_daily_visitors(&self) -> bool {
+        self.0.facts.as_ref().is_some_and(|facts| facts.daily_visitors)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = Row<'_>> {
         self.0.rows.iter().map(|row| Row { columns: &self.0.columns, values: &row.values })
     }

@@ -54,6 +54,8 @@ pub(crate) struct Summary {
     /// Earlier weeks whose period was counted in full; `None` if they were not compared, because data is missing.
     weeks: Option<u64>,
     is_earlier_counted: bool,
+    /// True if the visitors of several days are added up.
+    has_daily_visitors: bool,
     is_complete: bool,
     imported: Option<ImportedDays>,
     /// A sentence for each correction that has changed a number.

@@ -84,6 +84,7 @@ impl Summary {
             changes: Vec::new(),
             weeks: None,
             is_earlier_counted: false,
+            has_daily_visitors: totals.has_daily_visitors(),
             is_complete: totals.is_complete()
                 && top.is_complete()
                 && by_page.iter().all(Rows::is_complete)

@@ -37,6 +37,7 @@ fn monday(usual: Option<Usual>) -> Summary {
         changes: Vec::new(),
         weeks: Some(if usual.is_some() { 4 } else { 2 }),
         is_earlier_counted: usual.is_some(),
+        has_daily_visitors: false,
         is_complete: true,
         imported: None,
         corrections: BTreeSet::new(),
@@ -66,6 +67,7 @@ fn a_day_is_compared_with_the_usual_and_says_if_there_are_too_few_weeks() {
             "3 earlier Mondays that were counted in full (2 so far).",
         ),
         (monday(None), "", "There is no usual yet."),
+        (Summary { has_daily_visitors: true, ..monday(None) }, "", "The visitors of each day are added up"),
     ] {
         let message = message_of(&summary, Occasion::Due);
         assert_eq!(message.title, format!("example.com, Monday, 21 December: 1,200 views{title}"));

@@ -12,6 +12,9 @@ use tidemark_model::data::digits::{currency_decimals, thousands};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::usual::{MIN_WEEKS, Verdict};
 
+const DAILY_VISITORS: &str =
+    "The visitors of each day are added up: a person who came on three days counts three times.";
+
 /// From this relative change on, a percentage is hard to read.
 const MIN_CHANGE_AS_FACTOR: f64 = 10.0;
 /// Currencies that get a line.
@@ -101,6 +104,7 @@ impl Wording {
                 .corrections
                 .iter()
                 .cloned()
+                .chain(summary.has_daily_visitors.then(|| DAILY_VISITORS.to_owned()))
                 .chain(imported_remark(summary))
                 .chain(remark(summary))
                 .collect(),

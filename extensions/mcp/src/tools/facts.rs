@@ -34,6 +34,7 @@ pub(super) struct Facts {
     versus_until: Option<String>,
     versus_hardly_counted: bool,
     five_minute_times: bool,
+    daily_visitors: bool,
     why: Vec<IgnoredAny>,
     hints: Vec<String>,
     corrections: Vec<Correction>,
@@ -79,6 +80,9 @@ impl Facts {
                 "NO BASIS: the site was hardly counted in the earlier period. Do not report a change."
                     .to_owned(),
             );
+        }
+        if self.daily_visitors {
+            notes.push("DAILY VISITORS: a person counts once for each day with a visit. Do not call this sum a number of people.".to_owned());
         }
         if !self.why.is_empty() {
             notes.push(WHY.to_owned());

@@ -8,6 +8,7 @@ use crate::traffic::audience::Reader;
 use crate::traffic::{dimension, value};
 use tidemark_model::data::events::event::OTHER_REQUEST;
 use tidemark_model::data::schema::{DEPTH_MARKS, LINK_URL, PREVIOUS_URL};
+use tidemark_model::data::web::visitor::DAILY_VIEW;
 use tidemark_model::data::web::visits::{
     RECENT_STORY, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_START, VISIT_STORY,
     VISIT_VIEW,
@@ -38,8 +39,12 @@ impl Newspaper {
                     value(VISIT_MS, *visit_ms),
                     value("depth_start", 1),
                     value("depth_gain", depth),
+                    value(DAILY_VIEW, 1),
                 ];
-                event.values.extend(step.previous_page.is_none().then(|| value(VISIT_START, 1)));
+                if step.previous_page.is_none() {
+                    event.values.push(value(VISIT_START, 1));
+                    step.person.mark_return(&mut event, &self.channels);
+                }
                 event
             }
             Action::Share(step) => self.page_event("share", hit, step),
@@ -76,7 +81,7 @@ impl Newspaper {
                 v1::Event {
                     url: (*url).into(),
                     dimensions,
-                    ..self.bare_event(OTHER_REQUEST, hit, person.reader.hash)
+                    ..self.bare_event(OTHER_REQUEST, hit, person.visitor_hash())
                 }
             }
             Action::Crawl(bot) => {
@@ -109,7 +114,7 @@ impl Newspaper {
     fn page_event(&self, kind: &'static str, hit: &Hit, step: &VisitStep) -> v1::Event {
         v1::Event {
             dimensions: self.dimensions(step, &hit.page),
-            ..self.bare_event(kind, hit, step.person.reader.hash)
+            ..self.bare_event(kind, hit, step.person.visitor_hash())
         }
     }
 

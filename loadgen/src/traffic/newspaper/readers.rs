@@ -1,20 +1,27 @@
 //! Readers of the newspaper: their loyalty, accounts and cities, and the links that bring them.
 //!
-//! Loyalty, account and city follow from a reader's identity, so they need no memory.
+//! Loyalty, account and city follow from a reader's identity, and the earlier visits are made up. So readers need no memory.
 
 use super::profile::{AGENTS, COUNTRIES, HOUR_MS, LINKS, NEW_READERS, NEWSLETTERS, RETURNING_PER_VISIT};
 use crate::traffic::audience::{Agent, Audience, AudienceProfile, Reader};
 use crate::traffic::dimension;
 use crate::traffic::random::{Random, by_weight, fraction, hash};
+use bytes::Bytes;
 use rand::RngExt as _;
+use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::web::enrich::{self, LinkTags, UserAgent};
-use tidemark_model::data::web::visits::{LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
-use tidemark_proto::v1::event::DimensionsEntry;
+use tidemark_model::data::web::visits::{DeviceHistory, LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
+use tidemark_proto::v1::{self, event::DimensionsEntry};
 
 /// Position of the site's own pages among the links of the audience.
 pub(super) const INTERNAL_LINK: u16 = LINKS.len() as u16;
 /// Fraction of returning readers who are loyal. The least frequent of them come on about 6 of 14 days.
 const LOYAL_READERS: f64 = 0.2;
+/// Age of the oldest cohort that still has readers.
+const OLDEST_COHORT_WEEKS: f64 = 200.0;
+/// Readers who first came without a referrer return more often.
+const RETURNING_HABIT: f64 = 1.5;
+const DAY_MS: i64 = 24 * HOUR_MS;
 const SUBSCRIBER: &str = "subscriber";
 const ACCOUNTS: [&str; 3] = [SUBSCRIBER, "registered", "anonymous"];
 
@@ -71,6 +78,10 @@ pub(in crate::traffic) struct Person {
     account: &'static str,
     /// Position in [`CITIES`].
     city: usize,
+    /// Day on which the visit begins, in days since 1970.
+    date: i64,
+    /// Day of the previous visit; 0 for a new reader.
+    previous_date: i64,
 }
 
 impl Person {
@@ -90,9 +101,34 @@ impl Person {
             .iter()
             .map(|(subdivision, _, weight)| if subdivision.starts_with(code) { *weight } else { 0.0 });
         let city = by_weight(fraction(hash(reader.hash, "city", 0)), weights);
-        let mut person = Self { reader, is_loyal, account, city };
+        let previous_ms =
+            rank.map_or(0, |rank| time_ms - pause_ms(rank, hash(reader.hash, "pause", time_ms as u64)));
+        let [date, previous_date] = [time_ms, previous_ms].map(|ms| ms.div_euclid(DAY_MS));
+        let mut person = Self { reader, is_loyal, account, city, date, previous_date };
         person.reader.link = draw_link(random, person.is_regular(), time_ms) as u16;
         person
+    }
+
+    /// Returns the hash that an edge gives the reader by default. It lasts for the day on which the visit begins.
+    pub(super) fn visitor_hash(&self) -> u64 {
+        hash(self.reader.hash, "day", self.date as u64)
+    }
+
+    /// Marks the first view of the visit, if it is the first one of a week or a month. `channels` has the channel of each link.
+    pub(super) fn mark_return(&self, view: &mut v1::Event, channels: &[Bytes]) {
+        let calendar = Calendar::default();
+        let mut first_week = calendar.week_start.on_or_before(self.date);
+        let mut link = usize::from(self.reader.link);
+        if !self.reader.is_new {
+            let [age, origin] =
+                ["age", "origin"].map(|purpose| fraction(hash(self.reader.hash, purpose, first_week as u64)));
+            // Each cohort loses readers quickly at first, and then slowly.
+            first_week -= 7 * OLDEST_COHORT_WEEKS.powf(age * age) as i64;
+            link = by_weight(origin, link_weights(RETURNING_HABIT));
+        }
+        let history =
+            DeviceHistory { latest_date: self.date, first_week, first_channel: channels[link].clone() };
+        history.mark(view, self.previous_date, &calendar);
     }
 
     pub(super) fn is_subscriber(&self) -> bool {
@@ -113,12 +149,19 @@ impl Person {
     }
 }
 
+/// Returns the time since the previous visit of a returning reader of this rank. The most frequent readers come several times a day.
+fn pause_ms(rank: f64, draw: u64) -> i64 {
+    let mean_days = 2.0 * rank.clamp(0.01, 1.0).sqrt() * RETURNING_PER_VISIT / (1.0 - NEW_READERS);
+    (-(1.0 - fraction(draw)).ln() * mean_days * DAY_MS as f64) as i64
+}
+
+/// `habit` is a factor for bookmarks, newsletters and the app, which have no referrer.
+fn link_weights(habit: f64) -> impl Iterator<Item = f64> + Clone {
+    LINKS.iter().map(move |(share, referrer, ..)| if referrer.is_empty() { share * habit } else { *share })
+}
+
 fn draw_link(random: &mut Random, is_regular: bool, time_ms: i64) -> usize {
-    // Bookmarks, newsletters and the app have no referrer.
-    let habit = if is_regular { 4.0 } else { 0.65 };
-    let weights =
-        LINKS.iter().map(|(share, referrer, ..)| if referrer.is_empty() { share * habit } else { *share });
-    let link = by_weight(random.random(), weights);
+    let link = by_weight(random.random(), link_weights(if is_regular { 4.0 } else { 0.65 }));
     let is_morning = (5..11).contains(&time_ms.div_euclid(HOUR_MS).rem_euclid(24));
     let comes_directly = NEWSLETTERS.contains(&link) && !is_morning && random.random_bool(0.5);
     if comes_directly { 0 } else { link }
@@ -141,6 +184,13 @@ pub(super) fn audience_profile(site: &str, visits_per_day: f64) -> AudienceProfi
         loyalty_exponent: 2,
         load_ms_sigma: 0.45,
     }
+}
+
+pub(super) fn link_channel(referrer: &str, query: &str, site: &str) -> Bytes {
+    enrich::origin(referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), site)
+        .channel
+        .into_owned()
+        .into()
 }
 
 /// Returns the dimensions that a visit has from its first link.

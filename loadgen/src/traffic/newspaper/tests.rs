@@ -40,21 +40,23 @@ fn events_ascend_by_time_and_the_same_seed_gives_the_same_ones() {
 }
 
 #[test]
-fn readers_open_a_few_pages_and_some_come_back() {
+fn readers_open_a_few_pages_and_are_new_visitors_each_day() {
     let views: Vec<v1::Event> = events(1, NOW.minus(7 * DAY), NOW.minus(DAY), 0.1)
         .into_iter()
         .filter(|event| event.kind == "view")
         .collect();
     let expected = 6.0 * 86_400.0 * 0.1;
     assert!((0.8..1.35).contains(&(views.len() as f64 / expected)), "{} views, not {expected}", views.len());
-    let mut days: HashMap<u64, BTreeSet<i64>> = HashMap::new();
+    let mut times: HashMap<u64, Vec<i64>> = HashMap::new();
     for view in &views {
-        days.entry(view.visitor_hash).or_default().insert(view.time_ms / 86_400_000);
+        times.entry(view.visitor_hash).or_default().push(view.time_ms);
     }
-    let per_visitor = views.len() as f64 / days.len() as f64;
+    let per_visitor = views.len() as f64 / times.len() as f64;
     assert!((1.5..5.0).contains(&per_visitor), "{per_visitor} views per visitor");
-    let returning = days.values().filter(|days| days.len() > 1).count() as f64 / days.len() as f64;
-    assert!((0.05..0.5).contains(&returning), "{returning} of the visitors came back");
+    assert!(times.values().all(|times| times[times.len() - 1] - times[0] < 28 * 3_600_000));
+    let readers = views.iter().filter(|view| view.values.iter().any(|entry| entry.key == "weekly_reader"));
+    let share = readers.count() as f64 / times.len() as f64;
+    assert!((0.6..0.9).contains(&share), "{share} readers of a week for each daily visitor");
 }
 
 #[test]

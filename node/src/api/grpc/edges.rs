@@ -85,7 +85,9 @@ impl EdgeService {
         let calendars = calendars.map(|settings| settings.calendars(&self.node.calendars));
         if let Some(calendars) = &calendars {
             for site in &mut request.sites {
-                site.timezone = calendars.of(&site.site).timezone.name().to_owned();
+                let calendar = calendars.of(&site.site);
+                site.timezone = calendar.timezone.name().to_owned();
+                site.week_start = calendar.week_start.to_string();
             }
         }
         let id = edge_id(&request.secret);

@@ -4,8 +4,8 @@
 
 use super::own::{LATEST_DIMENSIONS, knows_later_defaults};
 use super::{
-    ACCESS_LOG, DEFAULT_DIMENSIONS, IMPORT_MEASURES, MAX_DIMENSIONS, MAX_MEASURES, Measure, REVENUE, Schema,
-    SchemaError,
+    DEFAULT_DIMENSIONS, IMPORT_MEASURES, MAX_DIMENSIONS, MAX_MEASURES, Measure, OPTIONAL_DEFAULTS, REVENUE,
+    Schema, SchemaError,
 };
 
 /// Prefix of a listed dimension that means the default of its name, like `default.tag`.
@@ -135,9 +135,7 @@ fn make_room<T: PartialEq>(list: &mut Vec<T>, own: &[T], limit: usize) {
 impl Schema {
     /// Returns the names of the default dimensions and measures that this schema lacks or defines otherwise. The dashboard needs them.
     pub fn missing_defaults(&self) -> Vec<String> {
-        let dimensions = DEFAULT_DIMENSIONS
-            .into_iter()
-            .filter(|&name| name != ACCESS_LOG && self.dimension_index(name).is_none());
+        let dimensions = DEFAULT_DIMENSIONS.into_iter().filter(|&name| self.dimension_index(name).is_none());
         let measures = Self::default()
             .measures
             .into_iter()
@@ -146,7 +144,8 @@ impl Schema {
             .filter(|default| default.name != REVENUE || !self.reads_value(REVENUE))
             // Only an import needs these, and it names them if they are missing.
             .filter(|default| !IMPORT_MEASURES.contains(&default.name.as_str()));
-        dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name)).collect()
+        let names = dimensions.map(str::to_owned).chain(measures.map(|measure| measure.name));
+        names.filter(|name| !OPTIONAL_DEFAULTS.contains(&name.as_str())).collect()
     }
 }
 
@@ -313,6 +312,14 @@ mod tests {
     }
 
     #[test]
+    fn a_measure_of_the_user_keeps_its_rank_under_the_name_of_an_optional_default() {
+        let schema = SchemaLists { added_measures: vec![count("monthly_readers")], ..defaults() }
+            .into_schema()
+            .unwrap();
+        assert_eq!(["monthly_readers", "weekly_readers"].map(|name| schema.column_rank(name)), [0, 3]);
+    }
+
+    #[test]
     fn the_last_defaults_make_room_for_added_names() {
         let add = |dimensions: usize, measures: usize| {
             let added_dimensions = (0..dimensions).map(|at| format!("d{at}")).collect();
@@ -323,8 +330,8 @@ mod tests {
         let free = (MAX_DIMENSIONS - dimensions.len(), MAX_MEASURES - measures.len());
         assert!(add(free.0, free.1).unwrap().missing_defaults().is_empty());
         let last = [dimensions.pop().unwrap(), measures.pop().unwrap().name];
-        // Only imports need the last dimension.
-        assert_eq!(add(free.0 + 2, free.1 + 1).unwrap().missing_defaults(), [dimensions.pop().unwrap()]);
+        // The last three dimensions are optional.
+        assert_eq!(add(free.0 + 4, free.1 + 1).unwrap().missing_defaults(), ["depth_marks"]);
         assert_eq!(defaults().displaced(&add(free.0 + 1, free.1 + 1).unwrap()), last);
         assert!(add(24, 0).unwrap().missing_defaults().is_empty());
         assert!(add(MAX_DIMENSIONS, MAX_MEASURES).is_ok());

@@ -3,7 +3,7 @@
 //! The defaults are three groups, in this order. *Early* ones are always defaults. *Later* ones are the user's if settings add them, or name a few
 //! of them in a whole list. The *latest* of those are the user's unless a whole list has all of them, or writes `default.NAME`.
 
-use super::{ACCESS_LOG, DEFAULT_DIMENSIONS, IMPORT_MEASURES, LINK_URL, Schema};
+use super::{DEFAULT_DIMENSIONS, DEFAULT_MEASURES, IMPORT_MEASURES, LINK_URL, OPTIONAL_DEFAULTS, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 
 /// Number of the early defaults. Edges fill their values, however settings name them.
@@ -94,7 +94,10 @@ impl Schema {
 
     /// Returns the sort key of a column of exported rows. Appended and latest defaults come last, so that the user's columns keep their positions.
     pub fn column_rank(&self, name: &str) -> u8 {
-        if name == ACCESS_LOG && !self.is_own_default(name) {
+        let is_own_measure = self
+            .measure(name)
+            .is_some_and(|measure| !DEFAULT_MEASURES.contains(&measure.to_string().as_str()));
+        if OPTIONAL_DEFAULTS.contains(&name) && !self.is_own_default(name) && !is_own_measure {
             return 3;
         }
         if self.is_latest_default(name) {

@@ -2,7 +2,7 @@
 //!
 //! Events are the truth: a measure is computed from their kinds and values, whether or not their schema had it. Only totals need the schema.
 
-use super::{ACCESS_LOG, IMPORT_MEASURES, LATEST_DIMENSIONS, Measure, Schema};
+use super::{IMPORT_MEASURES, LATEST_DIMENSIONS, Measure, OPTIONAL_DEFAULTS, Schema};
 use crate::data::web::visits::{VISIT_START, is_mark};
 
 /// Name of the kind of events among dimensions. Names in a schema have no dots.
@@ -118,14 +118,14 @@ impl Schema {
         // No edge has filled the latest defaults before they had columns.
         let dimensions = dimensions.into_iter().filter(|name| {
             !LATEST_DIMENSIONS.contains(name)
-                && *name != ACCESS_LOG
                 && matches!(self.dimension_source(name), DimensionSource::Minute | DimensionSource::More(_))
         });
         // An import is refused without its measures, so events of a schema that lacks them have none.
         let measures = measures
             .into_iter()
             .filter(|measure| !self.has_input(measure) && !IMPORT_MEASURES.contains(&measure.name.as_str()));
-        dimensions.chain(measures.map(|measure| measure.name.as_str())).collect()
+        let names = dimensions.chain(measures.map(|measure| measure.name.as_str()));
+        names.filter(|name| !OPTIONAL_DEFAULTS.contains(name)).collect()
     }
 }
 

@@ -8,7 +8,7 @@
 //! * Merging is commutative and idempotent, so the order in which edges and nodes meet does not matter.
 
 use super::visitor::Salt;
-use crate::data::calendar::Timezone;
+use crate::data::calendar::{Timezone, WeekStart};
 use crate::data::time::EventTime;
 use std::collections::BTreeMap;
 use tidemark_proto::v1;
@@ -18,11 +18,13 @@ const DAYS_AHEAD: i64 = 7;
 const PERMANENT: i64 = i64::MAX;
 const UNCONFIRMED: i64 = i64::MAX;
 
-/// Time zone and salts of a site.
+/// Calendar and salts of a site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SiteSalts {
     /// Decides when a day ends.
     pub timezone: Timezone,
+    /// Decides when a week ends.
+    pub week_start: WeekStart,
     by_date: BTreeMap<i64, Candidate>,
 }
 
@@ -77,13 +79,16 @@ impl SiteSalts {
         *known = offered.min(*known);
     }
 
-    /// Takes the winning salts of a message, and its time zone if it has one. Ignores days that no clock can need yet.
+    /// Takes the winning salts of a message, and its calendar if it has one. Ignores days that no clock can need yet.
     pub fn merge(&mut self, other: &v1::SiteSalts, now: EventTime) {
         if other.timezone != self.timezone.name()
             && !other.timezone.is_empty()
             && let Ok(timezone) = other.timezone.parse()
         {
             self.timezone = timezone;
+        }
+        if !other.timezone.is_empty() {
+            self.week_start = other.week_start.parse().unwrap_or_default();
         }
         let today = self.timezone.date(now);
         for v1::DatedSalt { date, salt, confirmed_ms } in &other.salts {
@@ -116,6 +121,7 @@ impl SiteSalts {
         v1::SiteSalts {
             site: site.to_owned(),
             timezone: self.timezone.name().to_owned(),
+            week_start: self.week_start.to_string(),
             salts: self.by_date.range(self.timezone.date(time)..).map(dated).collect(),
         }
     }

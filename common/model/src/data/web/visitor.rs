@@ -4,6 +4,9 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::net::IpAddr;
 
+/// Value of a view whose visitor has a hash that lasts only a day: 1.
+pub const DAILY_VIEW: &str = "daily_view";
+
 /// Length of a salt in bytes.
 pub const SALT_BYTES: usize = 32;
 

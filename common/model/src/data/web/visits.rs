@@ -33,11 +33,12 @@ mod pack;
 mod packed_reader;
 mod page;
 mod reader;
+mod returns;
 mod saved;
 mod visit;
 
 use crate::cluster::quota::fair_tables::FairTable;
-use crate::data::calendar::Timezone;
+use crate::data::calendar::Calendar;
 use crate::data::events::event::{MAX_AHEAD, MAX_DIMENSION_BYTES, OTHER_REQUEST, visitor_hash};
 use crate::data::frames::dictionary::mix;
 use crate::data::wire::is_same_text;
@@ -49,6 +50,7 @@ pub use pack::{Packer, Unpacker};
 use packed_reader::PackedReader;
 pub use page::{Link, LinkPlace, Page};
 use reader::Reader;
+pub use returns::{DeviceHistory, MONTHLY_READER, READER_COHORT, WEEKLY_READER};
 pub use saved::SavedVisit;
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -96,7 +98,7 @@ pub const VIEW_CONTINUED: &str = "view_continued";
 
 /// Number of dimensions that an event gets from its visit, apart from the rare [`VISIT_TAGS`].
 pub const DIMENSIONS: usize = 6;
-/// Largest number of values that an event gets from its visit.
+/// Largest number of values that an event gets from its visit, apart from those that begin a week or a month.
 pub const VALUES: usize = 2;
 
 const PAUSE_MS: i64 = PAUSE.as_millis() as i64;
@@ -150,8 +152,8 @@ pub struct Clues {
 pub struct PlacedPost {
     /// Time at which the post arrived.
     pub now_ms: i64,
-    /// Time zone of its site.
-    pub timezone: Timezone,
+    /// Calendar of its site.
+    pub calendar: Calendar,
     /// Marks for earlier views. They count like any event.
     pub marks: Vec<v1::Event>,
     /// Changes in their order.

@@ -2,7 +2,7 @@
 //
 // A goal is only a name for a selection of events. So it needs no setting, and reaches back as far as the events do.
 
-import { BYLINE, pageColumns } from "../../queries/pages";
+import { METADATA, pageColumns } from "../../queries/pages";
 import { WHY, canHaveUsual, versusUsual } from "../../queries/usual";
 import type { Range } from "../../state/ranges";
 import type { Queries, Query } from "../../live";
@@ -65,7 +65,7 @@ export function goalQueries({ scope, id, credit, cards, desks, steps, hasAllStor
     tables[name] = { ...totals, groupBy: [dimension], limit: ALL_URLS, fallbackFor };
   }
   if (credit) {
-    const groupBy = pageColumns(scope, [...BYLINE, "tag"], credit);
+    const groupBy = pageColumns(scope, METADATA, credit);
     const stories = withFilters({ ...totals, groupBy }, { dimension: credit, notIn: [""] });
     tables["stories"] = hasAllStories ? withAllRows(stories) : { ...stories, limit: FIRST_STORIES };
     const uncredited = withFilters(counts, { dimension: credit, in: [""] });

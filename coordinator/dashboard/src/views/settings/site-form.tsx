@@ -1,4 +1,4 @@
-// Form that adds a site, or changes its time zone and its other hosts.
+// Form that adds a site, or changes its time zone, its other hosts and the parameter of its search.
 
 import { type OwnerRecord, postRecord } from "../../live/settings";
 import { doubtHosts } from "../../parts/changes/doubts";
@@ -9,7 +9,12 @@ import { EXAMPLE_SITE, parseSite } from "../setup/lines";
 import { ZoneField } from "../../parts/zone-field";
 
 async function saveSite(site: string, fields: FormData): Promise<void> {
-  await postRecord("sites", { site, timezone: fieldText(fields, "timezone"), origins: fieldList(fields, "origins") });
+  await postRecord("sites", {
+    site,
+    timezone: fieldText(fields, "timezone"),
+    origins: fieldList(fields, "origins"),
+    searchParameter: fieldText(fields, "searchParameter"),
+  });
   forgetZones();
 }
 
@@ -67,6 +72,13 @@ export function ChangeSiteForm({ site, record, fixedZone, onClose }: ChangeProps
         defaultValue={record?.origins.join(", ")}
         placeholder="checkout.example.net, localhost:3000"
       />
+      <Field
+        label="Parameter of the site’s own search (optional)"
+        name="searchParameter"
+        defaultValue={record?.searchParameter}
+        placeholder="q"
+      />
+      <p class="muted">For /search?q=ferry, give q. Traffic then lists what readers search for.</p>
     </ChangeForm>
   );
 }

@@ -5,15 +5,18 @@ import type { Answers, Queries } from "../../live";
 import { linkTo } from "../../parts/link";
 import { Breakdown } from "../../parts/lists/breakdown";
 import type { ViewProps } from "../../parts/problems";
-import { EVENTS, type Scope, TOP_VALUES, countQuery, loadOf, valuesQuery } from "../../queries";
+import { EVENTS, type Scope, TOP_VALUES, countOf, countQuery, loadOf, valuesQuery } from "../../queries";
 import { withPanel } from "../../state/address";
-import { AUTOMATIC_KINDS, hasKinds, isDerivedKind } from "../../state/schema";
+import { AUTOMATIC_KINDS, SEARCH_TERM, hasKinds, isDerivedKind } from "../../state/schema";
 import { useSeesEvents } from "../../state/settings";
 import type { usePanels } from "./cards";
+import { hasReaders, isFiltered, readerQueries } from "./cohorts";
 import { Load } from "./load";
+import { Readers } from "./readers";
 import { ORDER, PANEL, VisitPages, visitPagesQueries, visitTables } from "./visit-pages";
 import { IS_SHARED_PAGE } from "../../live/token";
 
+const READERS = { name: "readers", title: "Returning readers" };
 const LOAD = { name: "load", title: "Load times" };
 /** Lists of clicks, by the kind of their events. */
 const CLICKS = [
@@ -21,6 +24,8 @@ const CLICKS = [
   { name: "download", title: "Downloads" },
 ];
 const LINKS = { name: PANEL, dimension: "link_url", dimensions: [], rows: TOP_VALUES };
+const SEARCH = { name: "search", title: "Site search" };
+const TERMS = { ...LINKS, dimension: SEARCH_TERM };
 const OWN_EVENTS = { name: "events", title: "Own events" };
 const KINDS = { ...LINKS, dimension: "kind" };
 
@@ -28,9 +33,12 @@ function readChoice(scope: Scope) {
   const { schema, audience, panels, where } = scope;
   const hasClicks = audience === "people" && hasKinds(schema) && schema.dimensions.includes(LINKS.dimension);
   const hasEvents = audience === "people" && hasKinds(schema) && !IS_SHARED_PAGE;
+  const hasSearch = audience === "people" && schema.dimensions.includes(SEARCH_TERM);
   const offered = [
     ...(hasEvents ? [OWN_EVENTS] : []),
     ...visitTables(scope),
+    ...(hasReaders(scope) ? [READERS] : []),
+    ...(hasSearch ? [SEARCH] : []),
     ...(hasClicks ? CLICKS : []),
     ...(loadOf(scope).length > 0 ? [LOAD] : []),
   ];
@@ -39,13 +47,20 @@ function readChoice(scope: Scope) {
     CLICKS.includes(chosen) && { ...scope, measure: EVENTS, where: { ...where, kind: [chosen.name] } };
   const automatic = [...AUTOMATIC_KINDS, ...CLICKS.map(({ name }) => name)];
   const events = chosen === OWN_EVENTS && { ...scope, measure: EVENTS, where: { ...where, "kind!": automatic } };
-  return { offered, chosen, clicks, events };
+  const searches = chosen === SEARCH && {
+    ...scope,
+    measure: countOf(scope),
+    where: { ...where, [`${SEARCH_TERM}!`]: [""] },
+  };
+  return { offered, chosen, clicks, events, searches };
 }
 
 export function detailQueries(scope: Scope, opened: string): Queries {
-  const { chosen, clicks, events } = readChoice(scope);
+  const { chosen, clicks, events, searches } = readChoice(scope);
+  if (searches) return { searches: valuesQuery(searches, SEARCH_TERM) };
   if (events) return { kinds: valuesQuery(events, KINDS.dimension) };
   if (clicks) return { clicks: valuesQuery(clicks, LINKS.dimension) };
+  if (chosen === READERS) return isFiltered(scope) ? {} : readerQueries(scope);
   if (chosen !== LOAD) return visitPagesQueries(scope, opened);
   const load = { ...countQuery(scope), measures: loadOf(scope) };
   return { load, loadSteps: { ...load, granularity: scope.range.granularity } };
@@ -57,7 +72,7 @@ interface Props extends Pick<ViewProps, "address" | "navigate"> {
 }
 
 export function Details({ settings: { scope, opened, setOpened }, answers, address, navigate }: Props) {
-  const { offered, chosen, clicks, events } = readChoice(scope);
+  const { offered, chosen, clicks, events, searches } = readChoice(scope);
   const seesEvents = useSeesEvents();
   const buttons = useRef<HTMLDivElement>(null);
   // The list opens below the edge of the screen.
@@ -80,6 +95,7 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
         ))}
       </div>
       <VisitPages pages={answers["visits.pages"]} address={address} scope={scope} {...list} />
+      {chosen === READERS && <Readers answers={answers} scope={scope} />}
       {chosen === LOAD && <Load totals={answers["load"]} answer={answers["loadSteps"]} scope={scope} />}
       {events && (
         <Breakdown
@@ -92,6 +108,18 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
           scope={events}
           dimension={KINDS.dimension}
           answer={kinds && { ...kinds, rows: kinds.rows.filter(([kind]) => !isDerivedKind(String(kind))) }}
+          total={null}
+          {...list}
+        />
+      )}
+      {searches && (
+        <Breakdown
+          panel={TERMS}
+          heading={SEARCH.title}
+          empty="No searches in this time range. They count once an owner has named their parameter in the settings of the site."
+          scope={searches}
+          dimension={SEARCH_TERM}
+          answer={answers["searches"]}
           total={null}
           {...list}
         />

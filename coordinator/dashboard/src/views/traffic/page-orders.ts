@@ -4,7 +4,7 @@ import { type Entry, entries, number } from "../../answers/answer";
 import { mixesCurrencies } from "../../answers/money";
 import type { Answers, Queries } from "../../live";
 import { hidesMinutes } from "../../queries/few-readers";
-import { BYLINE, pageColumns } from "../../queries/pages";
+import { METADATA, pageColumns } from "../../queries/pages";
 import { withPanel } from "../../state/address";
 import { STEP_SECONDS } from "../../state/ranges";
 import { isAdditive } from "../../state/schema";
@@ -93,7 +93,7 @@ export function topPageQueries(scope: Scope): Queries {
     limit: hasSeveral(site) ? MORE_VALUES : CANDIDATES,
   };
   const listed = withFilters(pages, { dimension: "url", rowsOf: { query: "urls" } });
-  const groupBy = pageColumns(scope, BYLINE);
+  const groupBy = pageColumns(scope, METADATA);
   const queries: Queries = { urls: { ...urls, groupBy } };
   // This order chooses pages by recent events, so the numbers of the range are a query of their own.
   if (order === "rising") queries["urlNumbers"] = { ...listed, measures: columnsOf(scope) };

@@ -5,7 +5,7 @@
 import type { Answers, Filter, Queries, Query } from "../../live";
 import { type Entry, entries, number, text } from "../../answers/answer";
 import { sortRows } from "../../parts/lists/order";
-import { TITLE, byPage, keyOf, pageColumns } from "../../queries/pages";
+import { METADATA, TITLE, byPage, keyOf, pageColumns } from "../../queries/pages";
 import { linkOf, typedUrl } from "../../text/names";
 import { linkedPage } from "../../text/typed-page";
 import { ALL_URLS, type Scope, allColumns, countQuery, pagesQuery, withFilters } from "../../queries";
@@ -19,7 +19,7 @@ const SEARCHED = { everyMs: 2_000, isLate: true };
 
 /** Returns the query for all pages whose address matches, up to the limit of a query. */
 export function allUrlsQuery(scope: Scope, search: string): Query {
-  const all = pagesQuery(scope, allColumns(scope), ALL_URLS);
+  const all = { ...pagesQuery(scope, allColumns(scope), ALL_URLS), groupBy: pageColumns(scope, METADATA) };
   return search.trim() === "" ? all : withFilters(all, addressFilter(scope, search));
 }
 

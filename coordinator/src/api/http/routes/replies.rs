@@ -52,6 +52,7 @@ const FACTS: Shape = Object(
         Field::optional("goal", Text).about("Name of the goal, if the query selects one."),
         Field::optional("why", List(&WHY))
             .about("With `versus=usual:why`: the reason for each unusual count."),
+        Field::optional("dailyVisitors", Boolean).about("True if the visitors of several days are added up."),
         Field::optional("fiveMinuteTimes", Boolean)
             .about("True if the order of some steps of a goal is only known to five minutes."),
     ],

@@ -23,15 +23,18 @@ use tidemark_server::routes::{Field, Shape};
 use url::Url;
 
 const MAX_ORIGINS: usize = 50;
+const MAX_PARAMETER_BYTES: usize = 100;
 pub(super) const MAX_ADDRESS_BYTES: usize = 254;
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub(super) struct NewSite {
     site: String,
     timezone: String,
     #[serde(default)]
     origins: Vec<String>,
+    #[serde(default)]
+    search_parameter: String,
 }
 
 impl RecordRequest for NewSite {
@@ -41,6 +44,8 @@ impl RecordRequest for NewSite {
             Field::SITE,
             Field::required("timezone", Text).example("Europe/Berlin"),
             Field::optional("origins", Shape::TEXTS).about("Other websites whose pages belong to the site."),
+            Field::optional("searchParameter", Text)
+                .about("Parameter with the terms of the site's own search."),
         ],
     );
 
@@ -70,10 +75,24 @@ impl RecordRequest for NewSite {
                 format!("are too many: give at most {MAX_ORIGINS}"),
             ));
         }
+        let search_parameter = parse_search_parameter(&self.search_parameter)?;
         Box::pin(imported_dates::check(app, caller, &site, &timezone)).await?;
-        let content = Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins });
+        let content =
+            Content::Site(v1::AddedSite { timezone: timezone.to_string(), origins, search_parameter });
         Ok(Draft { id: Some(format!("site:{site}")), ..Draft::new(&site, content) })
     }
+}
+
+/// Also accepts the name as it stands in an address: `?q=`.
+fn parse_search_parameter(text: &str) -> Result<String, ApiError> {
+    let name = text.trim().trim_start_matches(['?', '&']).trim_end_matches('=');
+    let is_name = name.chars().all(|letter| letter.is_alphanumeric() || "_-.[]".contains(letter));
+    if !is_name || name.len() > MAX_PARAMETER_BYTES {
+        let message =
+            format!("is not a name of up to {MAX_PARAMETER_BYTES} bytes: for /search?q=ferry, give q");
+        return Err(ApiError::invalid_field("searchParameter", message));
+    }
+    Ok(name.to_owned())
 }
 
 /// Returns the origins that an entry stands for. Test pages mostly lack HTTPS, so a host like `localhost:3000` stands for both schemes.
@@ -243,7 +262,9 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
     let time = |ms| EventTime::from_unix_ms(ms).to_string();
     let day = |ms| time(ms).split_once('T').map(|(day, _)| day.to_owned());
     let mut json = match &record.content {
-        Some(Content::Site(site)) => json!({ "timezone": site.timezone, "origins": site.origins }),
+        Some(Content::Site(site)) => {
+            json!({ "timezone": site.timezone, "origins": site.origins, "searchParameter": site.search_parameter })
+        }
         Some(Content::Removal(removal)) => {
             json!({ "eraseAt": removal.erase_at_ms.map(time), "isErased": removal.is_erased || removal.is_erasing })
         }

@@ -5,18 +5,19 @@
 //!
 //! Invariant: the state has nothing from memory but one flag. Other people may share the device's address.
 
-use super::details::LinkDetails;
+use super::details::{self, LinkDetails};
 use super::mark::{CarriedView, KeptView, mark_at};
 use super::pack::{Packer, Unpacker};
 use super::packed_reader::PackedReader;
 use super::page::{LinkPlace, Page, own_story};
 use super::reader::Reader;
+use super::returns::DeviceHistory;
 use super::visit::{LastStory, Visit};
 use super::{
     Clues, PlacedPost, RECENT_STORY, VisitTracker, add_dimension, add_pause, count_view, is_placeable,
     key_in_site, visitor_key,
 };
-use crate::data::calendar::Timezone;
+use crate::data::calendar::{Calendar, Timezone};
 use crate::data::frames::dictionary::mix;
 use crate::data::time::EventTime;
 use bytes::Bytes;
@@ -56,6 +57,7 @@ pub struct CarriedVisit {
     visitor: u64,
     visitor_ms: i64,
     last_view: CarriedView,
+    history: DeviceHistory,
 }
 
 impl CarriedVisit {
@@ -90,7 +92,13 @@ impl CarriedVisit {
     pub fn for_server(&self) -> Self {
         let visit =
             self.visit.as_deref().map(|visit| Arc::new(Visit { page: Bytes::new(), ..visit.clone() }));
-        Self { session: 0, visit, last_view: CarriedView::default(), ..self.clone() }
+        Self {
+            session: 0,
+            visit,
+            last_view: CarriedView::default(),
+            history: DeviceHistory::default(),
+            ..self.clone()
+        }
     }
 
     /// Returns the binary form.
@@ -110,6 +118,7 @@ impl CarriedVisit {
         if let Some(visit) = &self.visit {
             visit.origin.details.pack(&mut out);
         }
+        self.history.pack(&mut out);
         out.finish()
     }
 
@@ -126,10 +135,12 @@ impl CarriedVisit {
             visitor: input.number()?,
             visitor_ms: input.signed()?,
             last_view: CarriedView(buffer.slice_ref(input.bytes()?)),
+            history: DeviceHistory::default(),
         };
         if let Some(visit) = &mut state.visit {
             Arc::make_mut(visit).origin.details = LinkDetails::unpack(&mut input);
         }
+        state.history = DeviceHistory::unpack(&mut input).unwrap_or_default();
         Some(state)
     }
 
@@ -153,8 +164,8 @@ impl CarriedVisit {
 
     fn enter(&mut self, session: Session) {
         if self.session != session.id {
-            let recent_story = std::mem::take(&mut self.recent_story);
-            *self = Self { session: session.id, recent_story, recent_ms: self.recent_ms, ..Self::default() };
+            let Self { recent_story, recent_ms, history, .. } = std::mem::take(self);
+            *self = Self { session: session.id, recent_story, recent_ms, history, ..Self::default() };
         }
         if session.follows_gap {
             self.recent_story = Bytes::new();
@@ -172,11 +183,25 @@ impl CarriedVisit {
             self.recent_ms = time_ms;
         }
     }
+
+    fn note_view(&mut self, view: &v1::Event, calendar: &Calendar) {
+        self.last_view = CarriedView::new(view);
+        let first_visit = self.visit.as_ref().filter(|_| details::text(view, "visitor_type") == "new");
+        let date = calendar.timezone.date(EventTime::from_unix_ms(view.time_ms));
+        self.history.note(date, first_visit.map(|visit| visit.origin.details.channel()), calendar);
+    }
 }
 
 impl VisitTracker {
     /// Advances the state of a device by an event, without counting it. Its own post does that.
-    pub fn replay(&self, state: &mut CarriedVisit, event: &v1::Event, session: Session, clues: &Clues) {
+    pub fn replay(
+        &self,
+        state: &mut CarriedVisit,
+        event: &v1::Event,
+        session: Session,
+        clues: &Clues,
+        calendar: &Calendar,
+    ) {
         state.enter(session);
         let Some(page) = &clues.page else { return };
         if state.visit.is_none() && !session.is_relayed {
@@ -190,7 +215,7 @@ impl VisitTracker {
         }
         state.open(page, event.time_ms);
         if page.is_view {
-            state.last_view = CarriedView::new(event);
+            state.note_view(event, calendar);
         }
     }
 
@@ -208,7 +233,8 @@ impl VisitTracker {
         }
         state.enter(session);
         let before = state.clone();
-        self.replay(state, event, session, clues);
+        self.replay(state, event, session, clues, &post.calendar);
+        state.history.mark(event, before.history.latest_date, &post.calendar);
         if state.is_by_address && self.running_at_address(event).is_some() {
             self.place_by_time(event, clues, post);
             before.label_recent(event);
@@ -243,7 +269,7 @@ impl VisitTracker {
             post.changes.extend(change);
             self.share_with_address(key, event, post);
         }
-        if !state.keeps_visitor(post.now_ms, &post.timezone) {
+        if !state.keeps_visitor(post.now_ms, &post.calendar.timezone) {
             state.visitor = if session.is_relayed { 0 } else { event.visitor_hash };
             state.visitor_ms = post.now_ms;
         } else if event.visitor_hash != 0 {

@@ -50,7 +50,7 @@ impl LinkDetails {
         channels[0] != channels[1] && !channels.contains(&"") && channels.into_iter().any(is_paid_channel)
     }
 
-    fn channel(&self) -> &str {
+    pub(super) fn channel(&self) -> &str {
         let line = self.0.split(|&byte| byte == b'\n').next();
         line.and_then(|line| str::from_utf8(line).ok()).unwrap_or_default()
     }

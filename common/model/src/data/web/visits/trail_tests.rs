@@ -108,7 +108,7 @@ fn a_view_at_another_process_keeps_the_visit_direct_and_its_mark_has_the_reader(
     let [first_clues, clues] = [&first, &view]
         .map(|view| Clues { page: Page::opened_by(view, Link::default).map(Arc::new), ..Clues::default() });
     let mut state = CarriedVisit::default();
-    tracker().replay(&mut state, &first, session, &first_clues);
+    tracker().replay(&mut state, &first, session, &first_clues, &Calendar::default());
     let mut post = PlacedPost { now_ms: NOW, ..PlacedPost::default() };
     tracker().place_carried(&mut state, &mut view, session, &clues, &mut post);
     let mark = post.marks.remove(0);
