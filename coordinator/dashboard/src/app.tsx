@@ -7,6 +7,7 @@ import { openSearch } from "./frame/search";
 import { lazy } from "./parts/lazy";
 import { ConnectionBanner } from "./frame/connection-banner";
 import { Header } from "./frame/header";
+import { Help } from "./frame/help";
 import { FilterChips } from "./frame/filter-chips";
 import { Ranges, Versus } from "./frame/ranges";
 import { ReportHead } from "./frame/report-head";
@@ -32,7 +33,6 @@ import { hasSeveral, isList, shownSites, splitSites } from "./state/groups";
 
 const FilterForm = lazy(async () => (await import("./frame/filter-form")).FilterForm);
 const SavedViews = lazy(async () => (await import("./frame/saved-views")).SavedViews);
-const Help = lazy(async () => (await import("./frame/help")).Help);
 const Basis = lazy(async () => (await import("./frame/basis")).Basis);
 const FirstEvent = lazy(async () => (await import("./views/setup/first-event")).FirstEvent);
 const TrafficView = lazy(async () => (await import("./views/traffic")).TrafficView);

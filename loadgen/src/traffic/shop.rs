@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use tidemark_model::data::schema::{PREVIOUS_URL, REVENUE};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::enrich::{self, LinkTags};
+use tidemark_model::data::web::visitor::DAILY_VIEW;
 use tidemark_model::data::web::visits::{VISIT_TAGS, VisitTracker};
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
@@ -141,7 +142,11 @@ impl Shop {
                 event.dimensions.append(&mut origin);
                 origin.extend([dimension("channel", "internal"), dimension(PREVIOUS_URL, url)]);
                 let load_ms = (AGENTS[agent].1 * vary(random, 0.45)) as i64;
-                event.values.extend([value("engaged_ms", stay_ms), value("load_ms", load_ms)]);
+                event.values.extend([
+                    value("engaged_ms", stay_ms),
+                    value("load_ms", load_ms),
+                    value(DAILY_VIEW, 1),
+                ]);
             }
             if let Some(pence) = revenue {
                 event.dimensions.push(dimension("currency", "GBP"));

@@ -307,7 +307,7 @@ test("a company account leads back to the link, and its groups decide about site
   for (const tab of [page, second]) await expect(views(tab)).toHaveText("1");
   expect(page.url()).toBe(home + LINK);
   await second.close();
-  await expect(offeredSites(page)).toHaveText([SITE, SHOP]);
+  await expect(offeredSites(page)).toHaveText([SITE, SHOP, "All sites"]);
   await page.goto(`${home}?site=${SITE}&view=events`);
   await expect(page.getByTestId("error")).toContainText("no access");
   await page.goto(`${home}?site=${SHOP}&view=events`);

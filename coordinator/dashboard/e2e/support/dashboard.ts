@@ -100,7 +100,7 @@ export class Dashboard {
       goals: "[data-testid=goal-picker]",
       url: ".uplot",
       flow: ".flow-ring",
-      sites: "[data-site] .spark",
+      sites: "[data-site]:has(.spark)",
       board: ".uplot",
       events: "[data-testid=event]",
       compare: ".compare-form",

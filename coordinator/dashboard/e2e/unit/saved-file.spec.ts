@@ -70,6 +70,13 @@ test("a file has the words of the screen, and times in minutes", () => {
   expect(
     sheetOf([{ url: "/caf%C3%A9", views: 4, engaged_ms: 360_000, bounce_rate: 0.256, "url.title": "Coffee" }], scope),
   ).toEqual([{ Headline: "Coffee", Page: "/café", Views: 4, "Time per view (minutes)": 1.5, "Bounce rate (%)": 25.6 }]);
+  const story = {
+    url: "/a",
+    "url.tag": "tea, milk",
+    "url.published_at": "2026-12-21T08:30:00+01:00",
+    "url.section": "",
+  };
+  expect(sheetOf([story], scope)).toEqual([{ Page: "/a", Published: "2026-12-21 07:30", Tags: "tea, milk" }]);
   expect(sheetOf([{ country: "DE", engaged_ms: 360_000 }], scope)).toEqual([
     { Country: "Germany", "Time spent (minutes)": 6 },
   ]);

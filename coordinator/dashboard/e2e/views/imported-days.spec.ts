@@ -99,10 +99,10 @@ test("Sites includes imported days in its totals, trends and file", async ({ pag
   const card = page.locator(`[data-site="${SITE}"]`);
   await open(page, `sites&range=${WEEK}`);
   await expect(card.getByTitle("292, and 584 a week before")).toBeVisible();
-  await expect(page.locator(`[data-site="${OTHER_SITE}"]`)).toContainText("5 views, 5 imported");
+  await expect(page.locator(`[data-site="${OTHER_SITE}"]`).getByTestId("views")).toHaveText("5, 5 imported");
 
   await open(page, `sites&range=${WEEK_BEFORE}`);
-  await expect(card).toContainText("584 views, 540 imported");
+  await expect(card.getByTestId("views")).toHaveText("584, 540 imported");
   await expect(card.getByRole("img")).toHaveAttribute("aria-label", "Highest 108, latest 22");
   const file = await saveCsv(page, "Sites");
   expect(readFileSync(await file.path(), "utf8")).toContain(`${SITE},584,22,540`);

@@ -274,7 +274,7 @@ test("an owner sets up two sites, invites a viewer, and corrects the past", asyn
     await button(row(page, SHOP), "Remove").click();
     await expect(button(page, "Remove site")).toBeDisabled();
     await submit(page, "Remove site", { "to confirm": SHOP });
-    await expect(offeredSites(page)).toHaveText([BLOG, "All sites"]);
+    await expect(offeredSites(page)).toHaveText([BLOG]);
     await expectAccessible(page);
     await button(row(page, SHOP), "Restore").click();
     await submit(page, "Restore");

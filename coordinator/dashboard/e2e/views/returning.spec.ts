@@ -1,11 +1,8 @@
 // Readers of weeks and months, their return, and visitors whose days are added up.
 
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
-import { Process, freeAddress } from "../support/cluster";
+import { TestCluster } from "../support/cluster";
 import { choose, useAssets } from "../support/dashboard";
 
 const SITE = "coast.example";
@@ -14,10 +11,7 @@ const WEEK_MS = 7 * 86_400_000;
 const FIRST_MONDAY_MS = 4 * 86_400_000;
 
 test("Traffic shows the readers of each week, and the share of each channel that returns", async ({ page }) => {
-  const folder = mkdtempSync(join(tmpdir(), "tidemark-returning-"));
-  const http = await freeAddress();
-  const flags = ["--listen", "127.0.0.1:0", "--http", http, "--data", folder, "--accept-late", "30d"];
-  const server = await Process.start(["serve", ...flags], "coordinator is listening");
+  const cluster = await TestCluster.single("--accept-late", "30d");
   try {
     const thisWeek = Date.now() - ((Date.now() - FIRST_MONDAY_MS) % WEEK_MS);
     const marks = (weeksAgo: number, firstWeeksAgo: number, channel: string, readers: number) =>
@@ -39,10 +33,10 @@ test("Traffic shows the readers of each week, and the share of each channel that
       marks(1, 3, "email", 5),
       marks(1, 1, "search", 20),
     ];
-    await expect(await page.request.post(`http://${http}/v1/events`, { data: data.flat() })).toBeOK();
+    await cluster.send(data.flat());
 
     await useAssets(page);
-    await page.goto(`http://${http}/?site=${SITE}&view=traffic&range=30d`);
+    await page.goto(cluster.url(`/?site=${SITE}&view=traffic&range=30d`));
     await expect(page.getByTestId("total-visitors")).toHaveText("68");
     await expect(page.getByLabel("Figures")).toContainText("68days added up");
     await expect(page.getByTestId("facts")).toContainText("The visitors of each day are added up");
@@ -50,18 +44,17 @@ test("Traffic shows the readers of each week, and the share of each channel that
     await page.getByRole("button", { name: "Returning readers" }).click();
     const weeks = page.getByTestId("weekly-readers").locator("tbody tr");
     await expect(weeks).toHaveCount(4);
-    await expect(weeks.nth(0).getByRole("cell")).toHaveText(["40", "40", /^0.0.%$/, /^20.0.%$/, /^0.0.%$/]);
-    await expect(weeks.nth(2).getByRole("cell")).toHaveText(["28", "20", /^0.0.%$/, "", ""]);
+    await expect(weeks.nth(0).getByRole("cell")).toHaveText(["40", "40", "0.0%", "20.0%", "0.0%"]);
+    await expect(weeks.nth(2).getByRole("cell")).toHaveText(["28", "20", "0.0%", "", ""]);
     await expect(weeks.last()).toContainText("so far");
     await expect(page.getByTestId("monthly-readers").getByRole("cell").first()).toHaveText("40");
     await choose(page.getByTestId("first-channel"), "Email");
-    await expect(weeks.nth(0).getByRole("cell")).toHaveText(["40", "10", /^0.0.%$/, /^50.0.%$/, /^0.0.%$/]);
+    await expect(weeks.nth(0).getByRole("cell")).toHaveText(["40", "10", "0.0%", "50.0%", "0.0%"]);
     await expectAccessible(page);
 
     await page.goto(`${page.url()}&where.url=/`);
     await expect(page.getByText("counted only without filters")).toBeVisible();
   } finally {
-    await server.kill();
-    rmSync(folder, { recursive: true, force: true });
+    await cluster.end();
   }
 });

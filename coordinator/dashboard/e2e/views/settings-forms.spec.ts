@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Browser, type Locator, type Page, expect, test } from "@playwright/test";
+import { type Browser, type Locator, type Page, devices, expect, test } from "@playwright/test";
 import { expectAccessible } from "../support/axe-scan";
 import { Process, SITE, freeAddress, until } from "../support/cluster";
 import { useAssets } from "../support/dashboard";
@@ -129,6 +129,30 @@ test("a role changes without a link, and a removed owner reads what to do", asyn
   await button(page.getByRole("dialog"), "Remove").click();
   await expect(vera.getByRole("main")).toContainText("Your access has ended. If you still need it, ask an owner");
   await vera.close();
+});
+
+test("an owner names the parameter of the search, and Traffic lists its terms", async ({ page }) => {
+  await openSettings(page, "Sites");
+  await button(page, "Change").click();
+  const parameter = page.getByLabel("Parameter of the site’s own search");
+  await parameter.fill("/search?q=ferry");
+  await button(page, "Save").click();
+  await expect(page.locator("form.change-form")).toContainText("for /search?q=ferry, give q");
+  await parameter.fill("?q=");
+  await button(page, "Save").click();
+  await expect(parameter).toBeHidden();
+
+  await page.goto(`${home}?site=${SITE}&view=traffic`);
+  await button(page, "Site search").click();
+  const terms = page.getByRole("region", { name: "Site search" });
+  await expect(terms).toContainText("No searches in this time range");
+  const headers = { origin: `https://${SITE}`, "user-agent": devices["Desktop Chrome"].userAgent };
+  const body = JSON.stringify({ site: SITE, events: [{ url: `https://${SITE}/search?q=Ferry+Times` }] });
+  await until("a term is listed", async () => {
+    await fetch(`${home}r/e`, { method: "POST", headers, body: body.replace("Times", `Times&n=${Date.now()}`) });
+    return terms.getByText("ferry times").isVisible();
+  });
+  await expectAccessible(page);
 });
 
 test("an unknown host is questioned, and saved hosts keep their scheme and port", async ({ page }) => {

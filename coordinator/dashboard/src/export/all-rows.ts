@@ -3,8 +3,9 @@
 import type { Filter, Query } from "../live";
 import { authorization } from "../live/token";
 import { type Entry, number } from "../answers/answer";
-import { TITLE } from "../queries/pages";
-import { valueName } from "../text/names";
+
+/** Texts that the export has in place of missing metadata. */
+const MISSING_METADATA = ["Unknown", "No section"];
 
 /** Returns the address of the export, relative to the page. */
 export function exportPath({
@@ -74,8 +75,7 @@ function entryOf(columns: string[], cells: string[], groups: readonly string[]):
   return Object.fromEntries(
     columns.map((column, at) => {
       const cell = cells[at] ?? "";
-      // The export names a missing headline.
-      if (column === TITLE && cell === valueName("title", "")) return [column, ""];
+      if (column.startsWith("url.") && MISSING_METADATA.includes(cell)) return [column, ""];
       if (groups.includes(column)) return [column, cell];
       return [column, cell === "" ? null : Number(cell)];
     }),

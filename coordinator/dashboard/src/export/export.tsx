@@ -5,10 +5,10 @@ import type { Answer, Query } from "../live";
 import type { Scope } from "../queries";
 import { Icon } from "../parts/icon";
 import { Menu } from "../parts/menu";
-import { allRows } from "./all-rows";
 import type { Entry } from "../answers/answer";
-import { csvOf, fileName } from "./saved-file";
-import { type SheetOptions, sheetOf } from "./spreadsheet";
+import type { SheetOptions } from "./spreadsheet";
+
+const loadSaving = () => import("./save");
 
 /** Query for all rows of a table, or a function that loads them. */
 type AllRows = Query | (() => Promise<Entry[]>);
@@ -29,7 +29,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
   const isPart = all !== undefined;
   return (
     <div class="export">
-      <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />}>
+      <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />} onOpen={() => void loadSaving()}>
         {isPart ? (
           <SaveAll name={name} scope={scope} all={all} extra={extra}>
             Save all rows as CSV
@@ -38,7 +38,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
           <button
             type="button"
             data-closes
-            onClick={() => save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows(), scope, options))))}
+            onClick={() => void loadSaving().then(({ saveCsv }) => saveCsv(name, scope, rows(), options))}
           >
             Save as CSV
           </button>
@@ -46,7 +46,7 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
         <button
           type="button"
           data-closes
-          onClick={() => save(name, scope, "json", blob("application/json", `${JSON.stringify(rows(), null, 2)}\n`))}
+          onClick={() => void loadSaving().then(({ saveJson }) => saveJson(name, scope, rows()))}
         >
           Save {isPart && "these rows "}as JSON
         </button>
@@ -68,8 +68,8 @@ export function SaveAll({ name, scope, all, extra = [], children }: SaveAllProps
   const start = async () => {
     setState("Saving …");
     try {
-      const rows = [...(await (typeof all === "function" ? all() : allRows(all))), ...extra];
-      save(name, scope, "csv", blob("text/csv", csvOf(sheetOf(rows, scope))));
+      const { allRows, saveCsv } = await loadSaving();
+      saveCsv(name, scope, [...(await (typeof all === "function" ? all() : allRows(all))), ...extra]);
       setState("");
     } catch {
       setState("Failed, try again");
@@ -93,16 +93,4 @@ export function SaveAll({ name, scope, all, extra = [], children }: SaveAllProps
 /** Returns the query for all rows if the answer has only the first ones. */
 export function moreRows(answer: Answer | undefined, all: () => Query): Query | undefined {
   return answer?.facts?.truncated ? all() : undefined;
-}
-
-function blob(type: string, content: string): Blob {
-  return new Blob([content], { type });
-}
-
-function save(name: string, scope: Scope, type: string, content: Blob): void {
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(content);
-  link.download = fileName(name, scope, type, Date.now() / 1_000);
-  link.click();
-  URL.revokeObjectURL(link.href);
 }

@@ -28,6 +28,7 @@ use rhythm::{Rhythm, SURGE_SHARE, surge_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use stories::Stories;
+use tidemark_model::data::calendar::Timezone;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::enrich::{self, UserAgent};
 use tidemark_proto::v1;
@@ -43,6 +44,8 @@ pub struct Newspaper {
     audience: Audience,
     visit_origins: [Vec<v1::event::DimensionsEntry>; LINKS.len()],
     channels: [Bytes; LINKS.len()],
+    /// Day of the first hits, in days since 1970.
+    first_date: i64,
     bots: [UserAgent; BOTS.len()],
     bots_per_second: f64,
     decisions: Decisions,
@@ -122,6 +125,7 @@ impl Newspaper {
             audience: Audience::new(seed, audience_profile(site, visits_per_second * 86_400.0)),
             visit_origins: LINKS.map(|(_, referrer, query, _)| visit_origin(referrer, query, site)),
             channels: LINKS.map(|(_, referrer, query, _)| link_channel(referrer, query, site)),
+            first_date: Timezone::default().date(from),
             bots: BOTS.map(|(_, header)| enrich::agent(header.as_bytes())),
             next_arrival_ms: from.as_unix_ms() as f64,
             pending: BTreeMap::new(),

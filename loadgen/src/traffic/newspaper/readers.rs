@@ -114,16 +114,21 @@ impl Person {
         hash(self.reader.hash, "day", self.date as u64)
     }
 
-    /// Marks the first view of the visit, if it is the first one of a week or a month. `channels` has the channel of each link.
-    pub(super) fn mark_return(&self, view: &mut v1::Event, channels: &[Bytes]) {
+    /// Marks the first view of the visit, if it is the first one of a week or a month.
+    ///
+    /// `channels` has the channel of each link. A reader who first came before the day `counted_since` has no cohort.
+    pub(super) fn mark_return(&self, view: &mut v1::Event, channels: &[Bytes], counted_since: i64) {
         let calendar = Calendar::default();
         let mut first_week = calendar.week_start.on_or_before(self.date);
         let mut link = usize::from(self.reader.link);
         if !self.reader.is_new {
-            let [age, origin] =
-                ["age", "origin"].map(|purpose| fraction(hash(self.reader.hash, purpose, first_week as u64)));
+            let [age, weekday, origin] = ["age", "weekday", "origin"]
+                .map(|purpose| fraction(hash(self.reader.hash, purpose, first_week as u64)));
             // Each cohort loses readers quickly at first, and then slowly.
             first_week -= 7 * OLDEST_COHORT_WEEKS.powf(age * age) as i64;
+            if first_week + ((7.0 * weekday) as i64) < counted_since {
+                first_week = 0;
+            }
             link = by_weight(origin, link_weights(RETURNING_HABIT));
         }
         let history =

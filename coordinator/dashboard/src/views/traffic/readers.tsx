@@ -82,7 +82,7 @@ function Weeks({ weeks, answer, cohorts, scope }: WeeksProps) {
             <th scope="col" class="name">
               Week of
             </th>
-            <th scope="col">Readers</th>
+            <th scope="col">All readers</th>
             {cohorts && <th scope="col">New</th>}
             {ages.map((age) => (
               <th key={age} scope="col">
