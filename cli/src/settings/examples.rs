@@ -49,7 +49,7 @@ const REMARKS: &[(&str, &str)] = &[
     ("depth_marks", "first and last quarter mark of the text that the reader has just passed, like 0-50"),
     ("access_log", "name of the imported log that the event comes from"),
     ("reader_cohort", "week and channel of the first visit, at a reader's first view of each week"),
-    ("search_term", "words typed into the site's own search, if its owner has named the parameter"),
+    ("site_search", "words typed into the site's own search, if its owner has named the parameter"),
     ("visit_entry", "first page of the visit"),
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),

@@ -25,7 +25,7 @@ use std::net::IpAddr;
 use tidemark_model::data::events::event::{OTHER_REQUEST, TimeRules, check_kind, check_value};
 use tidemark_model::data::events::refund::stored_value;
 use tidemark_model::data::events::sender_clock::time_by_receiver;
-use tidemark_model::data::schema::{PREVIOUS_URL, SEARCH_TERM};
+use tidemark_model::data::schema::{PREVIOUS_URL, SITE_SEARCH};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::{self, KeepParams};
 use tidemark_model::data::web::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
@@ -194,16 +194,18 @@ impl EventBuilder {
             let previous = enrich::previous_url(referrer, page, context.site, &self.keep_params, &parameters);
             set(PREVIOUS_URL, previous.map(|url| texts.add(&url)));
         }
-        if is_page
-            && is_of_person
-            && !query.is_empty()
-            && let Some(parameter) = self.sites.get().search_parameter(context.site)
-        {
-            set(SEARCH_TERM, search::term(query, parameter).map(Bytes::from));
-        }
+        let term = if query.is_empty() {
+            None
+        } else {
+            self.sites.get().search_parameter(context.site).and_then(|name| search::term(query, name))
+        };
         for (name, value) in posted.story.iter().flat_map(|story| story.dimensions()) {
-            set(name, Some(texts.add(value)));
+            // The title of a search page repeats the term, and shared links show titles.
+            if term.is_none() || name != "title" {
+                set(name, Some(texts.add(value)));
+            }
         }
+        set(SITE_SEARCH, term.filter(|_| is_page && is_of_person).map(Bytes::from));
         for (name, value) in &posted.dimensions {
             dimensions.push(DimensionsEntry { key: texts.add(name), value: texts.add(value) });
         }

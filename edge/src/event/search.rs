@@ -3,7 +3,7 @@
 use tidemark_model::data::web::personal::without_mail_addresses;
 use url::form_urlencoded;
 
-/// A longer text was pasted, and nobody else searches for it.
+/// Longer terms are usually pasted text.
 const MAX_TERM_BYTES: usize = 100;
 
 /// Returns the term in the query of a page's address. Case and spaces do not tell two terms apart.

@@ -318,7 +318,7 @@ mod tests {
                 "link_place",
                 "link_url",
                 "reader_cohort",
-                "search_term",
+                "site_search",
                 "visit_content",
                 "visit_medium",
                 "visit_term"

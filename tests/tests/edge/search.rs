@@ -15,9 +15,10 @@ async fn terms_count_only_after_an_owner_has_named_their_parameter() {
     let search = async || {
         let number = views.fetch_add(1, Ordering::Relaxed) + 1;
         let url = format!("{PAGE}/search?q=Ferry+times&n={number}");
-        let events = json!([{ "url": url }, { "url": url, "kind": "share" }]);
+        let markup = json!({ "meta": [["html:title", "Results for Ferry times"]] });
+        let events = json!([{ "url": url, "markup": markup }, { "url": url, "kind": "share" }]);
         TestEdge::status(rig.beacon(&json!({ "site": "shop.example", "events": events }))).await;
-        rig.rows(number, &["views", "shares"], &["url", "search_term"]).await
+        rig.rows(number, &["views", "shares"], &["url", "site_search"]).await
     };
     assert_eq!(json!(search().await), json!([["/search", "", 1, 1]]));
 
@@ -30,4 +31,6 @@ async fn terms_count_only_after_an_owner_has_named_their_parameter() {
         (!has_term).then(|| rows.to_string())
     })
     .await;
+    let titles = json!(rig.rows(views.load(Ordering::Relaxed), &["views"], &["site_search", "title"]).await);
+    assert!(titles.as_array().unwrap().contains(&json!(["ferry times", "", 1])), "{titles}");
 }

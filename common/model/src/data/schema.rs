@@ -65,14 +65,14 @@ pub const DEFAULT_DIMENSIONS: [&str; 38] = [
     DEPTH_MARKS,
     ACCESS_LOG,
     READER_COHORT,
-    SEARCH_TERM,
+    SITE_SEARCH,
 ];
 
 /// Dimension with the name of the imported log that an event comes from, by which an owner can undo that import.
 pub const ACCESS_LOG: &str = "access_log";
 
 /// Dimension with the words that a reader has typed into the site's own search.
-pub const SEARCH_TERM: &str = "search_term";
+pub const SITE_SEARCH: &str = "site_search";
 
 /// Dimension with the first and last of the marks 0, 25, 50, 75 and 100 percent that a view has passed since its previous event, like `0-50`.
 pub const DEPTH_MARKS: &str = "depth_marks";
@@ -113,7 +113,7 @@ pub const DEFAULT_MEASURES: [&str; 21] = [
 const OPTIONAL_DEFAULTS: [&str; 9] = [
     ACCESS_LOG,
     READER_COHORT,
-    SEARCH_TERM,
+    SITE_SEARCH,
     DAILY_VIEW,
     WEEKLY_READER,
     MONTHLY_READER,

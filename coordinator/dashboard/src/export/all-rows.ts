@@ -4,9 +4,6 @@ import type { Filter, Query } from "../live";
 import { authorization } from "../live/token";
 import { type Entry, number } from "../answers/answer";
 
-/** Texts that the export has in place of missing metadata. */
-const MISSING_METADATA = ["Unknown", "No section"];
-
 /** Returns the address of the export, relative to the page. */
 export function exportPath({
   site,
@@ -62,21 +59,27 @@ export function parseExport(csv: string, groups: readonly string[]): Entry[] {
   let columns: string[] | undefined;
   let cells: string[] = [];
   for (const [, quoted, plain = "", end] of csv.matchAll(/(?:"([^"]*(?:""[^"]*)*)"|([^",\r\n]*))(,|\r?\n)/gy)) {
-    cells.push((quoted?.replaceAll('""', '"') ?? plain).replaceAll(/(^|[;\t\r\n])'/g, "$1"));
+    cells.push(quoted?.replaceAll('""', '"') ?? plain);
     if (end === ",") continue;
     if (columns) rows.push(entryOf(columns, cells, groups));
-    else columns = cells;
+    else columns = cells.map(unprotected);
     cells = [];
   }
   return rows;
+}
+
+function unprotected(cell: string): string {
+  return cell.replaceAll(/(^|[;\t\r\n])'/g, "$1");
 }
 
 function entryOf(columns: string[], cells: string[], groups: readonly string[]): Entry {
   return Object.fromEntries(
     columns.map((column, at) => {
       const cell = cells[at] ?? "";
-      if (column.startsWith("url.") && MISSING_METADATA.includes(cell)) return [column, ""];
-      if (groups.includes(column)) return [column, cell];
+      // The export names missing metadata. A real value with that text has an apostrophe.
+      if (column.startsWith("url.") && cell === (column === "url.section" ? "No section" : "Unknown"))
+        return [column, ""];
+      if (groups.includes(column)) return [column, unprotected(cell)];
       return [column, cell === "" ? null : Number(cell)];
     }),
   );

@@ -27,9 +27,13 @@ interface Props extends SheetOptions {
 
 export function Export({ name, scope, rows, all, extra, ...options }: Props) {
   const isPart = all !== undefined;
+  const [hasFailed, setFailed] = useState(false);
+  const withSaving = (act?: (saving: Awaited<ReturnType<typeof loadSaving>>) => void) =>
+    void loadSaving().then(act, () => setFailed(true));
   return (
     <div class="export">
-      <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />} onOpen={() => void loadSaving()}>
+      {hasFailed && <span role="alert">To save a file, reload the page.</span>}
+      <Menu id="export" label={`Export ${name}`} summary={<Icon name="save" />} onOpen={() => withSaving()}>
         {isPart ? (
           <SaveAll name={name} scope={scope} all={all} extra={extra}>
             Save all rows as CSV
@@ -38,16 +42,12 @@ export function Export({ name, scope, rows, all, extra, ...options }: Props) {
           <button
             type="button"
             data-closes
-            onClick={() => void loadSaving().then(({ saveCsv }) => saveCsv(name, scope, rows(), options))}
+            onClick={() => withSaving(({ saveCsv }) => saveCsv(name, scope, rows(), options))}
           >
             Save as CSV
           </button>
         )}
-        <button
-          type="button"
-          data-closes
-          onClick={() => void loadSaving().then(({ saveJson }) => saveJson(name, scope, rows()))}
-        >
+        <button type="button" data-closes onClick={() => withSaving(({ saveJson }) => saveJson(name, scope, rows()))}>
           Save {isPart && "these rows "}as JSON
         </button>
       </Menu>

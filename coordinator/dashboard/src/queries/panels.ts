@@ -3,7 +3,7 @@
 // Each dimension of the schema has a place. An `UNLISTED` dimension has one only if the address names it.
 
 import { READER_DIMENSIONS } from "../state/readers";
-import { ACCESS_LOG, READER_COHORT, SEARCH_TERM, type Schema, isAdHoc, isConversion } from "../state/schema";
+import { ACCESS_LOG, READER_COHORT, SITE_SEARCH, type Schema, isAdHoc, isConversion } from "../state/schema";
 import type { Scope } from "./index";
 import { hasSeveral } from "../state/groups";
 
@@ -50,7 +50,7 @@ export const UNLISTED = [
   "depth_marks",
   ACCESS_LOG,
   READER_COHORT,
-  SEARCH_TERM,
+  SITE_SEARCH,
 ];
 export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**

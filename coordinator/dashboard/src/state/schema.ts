@@ -36,7 +36,7 @@ export const MONTHLY_READERS = "monthly_readers";
 /** Dimension with the week and the channel of a reader's first visit, like "2026-11-30 search". */
 export const READER_COHORT = "reader_cohort";
 /** Dimension with the words that a reader has typed into the site's own search. */
-export const SEARCH_TERM = "search_term";
+export const SITE_SEARCH = "site_search";
 
 /** Sum of all amounts. A cell has no number if its amounts have several currencies. */
 export const REVENUE_CENTS = "revenue_cents";

@@ -39,7 +39,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
   recent_story: ["Last story of 30 days", "Last stories of 30 days"],
   request: ["Kind of request", "Kinds of requests"],
   reader_cohort: ["First visit", "First visits"],
-  search_term: ["Search term", "Search terms"],
+  site_search: ["Search term", "Search terms"],
   access_log: ["Access log", "Access logs"],
   status: ["Status", "Status codes"],
   visit_source: ["Source", "Sources"],

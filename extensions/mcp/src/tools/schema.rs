@@ -37,7 +37,7 @@ const DIMENSIONS: &[(&str, &str)] = &[
     ("depth_marks", "first and last quarter mark of the text that the reader has just passed, like 0-50"),
     ("access_log", "name of the imported log that the event comes from"),
     ("reader_cohort", "week and channel of the first visit, at a reader's first view of each week"),
-    ("search_term", "words typed into the site's own search, if its owner has named the parameter"),
+    ("site_search", "words typed into the site's own search, if its owner has named the parameter"),
     ("visit_entry", "first page of the visit, at all its events; empty if the visit is not known"),
     ("visit_story", "last story viewed in the visit before the event: the story that won a conversion"),
     ("recent_story", "last story viewed in the 30 days before the event; only with data-storage"),

@@ -7,7 +7,7 @@ import { Breakdown } from "../../parts/lists/breakdown";
 import type { ViewProps } from "../../parts/problems";
 import { EVENTS, type Scope, TOP_VALUES, countOf, countQuery, loadOf, valuesQuery } from "../../queries";
 import { withPanel } from "../../state/address";
-import { AUTOMATIC_KINDS, SEARCH_TERM, hasKinds, isDerivedKind } from "../../state/schema";
+import { AUTOMATIC_KINDS, SITE_SEARCH, hasKinds, isDerivedKind } from "../../state/schema";
 import { useSeesEvents } from "../../state/settings";
 import type { usePanels } from "./cards";
 import { hasReaders, isFiltered, readerQueries } from "./cohorts";
@@ -25,7 +25,7 @@ const CLICKS = [
 ];
 const LINKS = { name: PANEL, dimension: "link_url", dimensions: [], rows: TOP_VALUES };
 const SEARCH = { name: "search", title: "Site search" };
-const TERMS = { ...LINKS, dimension: SEARCH_TERM };
+const TERMS = { ...LINKS, dimension: SITE_SEARCH };
 const OWN_EVENTS = { name: "events", title: "Own events" };
 const KINDS = { ...LINKS, dimension: "kind" };
 
@@ -33,7 +33,7 @@ function readChoice(scope: Scope) {
   const { schema, audience, panels, where } = scope;
   const hasClicks = audience === "people" && hasKinds(schema) && schema.dimensions.includes(LINKS.dimension);
   const hasEvents = audience === "people" && hasKinds(schema) && !IS_SHARED_PAGE;
-  const hasSearch = audience === "people" && schema.dimensions.includes(SEARCH_TERM);
+  const hasSearch = audience === "people" && schema.dimensions.includes(SITE_SEARCH);
   const offered = [
     ...(hasEvents ? [OWN_EVENTS] : []),
     ...visitTables(scope),
@@ -50,14 +50,14 @@ function readChoice(scope: Scope) {
   const searches = chosen === SEARCH && {
     ...scope,
     measure: countOf(scope),
-    where: { ...where, [`${SEARCH_TERM}!`]: [""] },
+    where: { ...where, [`${SITE_SEARCH}!`]: [""] },
   };
   return { offered, chosen, clicks, events, searches };
 }
 
 export function detailQueries(scope: Scope, opened: string): Queries {
   const { chosen, clicks, events, searches } = readChoice(scope);
-  if (searches) return { searches: valuesQuery(searches, SEARCH_TERM) };
+  if (searches) return { searches: valuesQuery(searches, SITE_SEARCH) };
   if (events) return { kinds: valuesQuery(events, KINDS.dimension) };
   if (clicks) return { clicks: valuesQuery(clicks, LINKS.dimension) };
   if (chosen === READERS) return isFiltered(scope) ? {} : readerQueries(scope);
@@ -118,7 +118,7 @@ export function Details({ settings: { scope, opened, setOpened }, answers, addre
           heading={SEARCH.title}
           empty="No searches in this time range. They count once an owner has named their parameter in the settings of the site."
           scope={searches}
-          dimension={SEARCH_TERM}
+          dimension={SITE_SEARCH}
           answer={answers["searches"]}
           total={null}
           {...list}

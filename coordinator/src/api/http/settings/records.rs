@@ -83,7 +83,7 @@ impl RecordRequest for NewSite {
     }
 }
 
-/// Also accepts the name as it stands in an address: `?q=`.
+/// Parses the name of a parameter, also as it stands in an address: `?q=`.
 fn parse_search_parameter(text: &str) -> Result<String, ApiError> {
     let name = text.trim().trim_start_matches(['?', '&']).trim_end_matches('=');
     let is_name = name.chars().all(|letter| letter.is_alphanumeric() || "_-.[]".contains(letter));
