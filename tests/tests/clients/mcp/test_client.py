@@ -209,7 +209,11 @@ class McpTest(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual((await self.call(client, "sites"))["sites"], [OURS])
                 self.assertEqual((await self.call(client, "query", site=OURS))["rows"], [[3000]])
                 await self.assert_fails(client, "query", {"site": THEIRS}, "not valid for this site")
-                await self.assert_fails(client, "compare", {"site": "*", "versus": "1d"}, "not valid for all sites")
+                if transport == "stdio":
+                    self.assertEqual((await self.call(client, "query", site="*", groupBy=["site"]))["rows"], [[OURS, 3000]])
+                else:
+                    # A server may ask with a token of its own, for which `*` has further sites.
+                    await self.assert_fails(client, "compare", {"site": "*", "versus": "1d"}, "not valid for all sites")
                 await self.assert_fails(client, "alerts", {"site": THEIRS}, "not valid for this site")
                 alerts = await self.call(client, "alerts")
                 self.assertNotIn("findings", alerts)
