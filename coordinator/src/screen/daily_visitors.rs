@@ -27,7 +27,8 @@ pub(super) async fn are_added_up(asker: &Asker, query: &Query, facts: &v1::Facts
     (has_views || answer.facts.as_ref().is_some_and(is_lasting)).then_some(has_views)
 }
 
-/// Returns the query for the marked views of whole days before today, so that all readers share its answer. Returns `None` if no row has the visitors of several days.
+/// Returns the query for the marked views of whole days before today, so that all readers share its answer.
+/// Returns `None` if no row has the visitors of several days.
 fn marked_views(query: &Query, schema: &Schema) -> Option<v1::Query> {
     let has_long_steps =
         matches!(query.granularity, Granularity::Week | Granularity::Month | Granularity::All);

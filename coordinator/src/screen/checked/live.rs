@@ -24,6 +24,8 @@ use tokio::time::Instant;
 
 /// Only the days before today decide on the fact `daily_visitors`, and they seldom change.
 const DAILY_VISITORS_INTERVAL: Duration = Duration::from_mins(5);
+/// Pause after a check without a result. A check with each update would add load just when the nodes are in trouble.
+const DAILY_VISITORS_RETRY: Duration = Duration::from_secs(10);
 
 /// `None` if the answer is known to be the last one.
 type NextAnswer = Option<Held<EncodedAnswer>>;
@@ -45,8 +47,8 @@ pub(crate) struct LiveQuery {
     needed_only_nodes: bool,
     /// True if the last answer left out rows, and had no gap that may close.
     was_truncated: bool,
-    /// The fact `daily_visitors`, and the time of its next check.
-    daily_visitors: Option<(EventTime, bool)>,
+    has_daily_visitors: bool,
+    next_visitors_check: EventTime,
     needs_polling: bool,
 }
 
@@ -60,7 +62,8 @@ impl LiveQuery {
             is_loading: true,
             needed_only_nodes: false,
             was_truncated: false,
-            daily_visitors: None,
+            has_daily_visitors: false,
+            next_visitors_check: EventTime::EPOCH,
             needs_polling: false,
             cache: RefreshCache::default(),
             repeats: Arc::default(),
@@ -105,13 +108,13 @@ impl LiveQuery {
     }
 
     async fn note_daily_visitors(&mut self, asker: &Asker, facts: &mut v1::Facts) {
-        if self.daily_visitors.is_none_or(|(next_check, _)| next_check <= asker.now())
-            && let Some(are_added_up) =
-                daily_visitors::are_added_up(asker, &self.checked.plan.query, facts).await
-        {
-            self.daily_visitors = Some((asker.now().plus(DAILY_VISITORS_INTERVAL), are_added_up));
+        if self.next_visitors_check <= asker.now() {
+            let verdict = daily_visitors::are_added_up(asker, &self.checked.plan.query, facts).await;
+            let pause = if verdict.is_some() { DAILY_VISITORS_INTERVAL } else { DAILY_VISITORS_RETRY };
+            self.next_visitors_check = asker.now().plus(pause);
+            self.has_daily_visitors = verdict.unwrap_or(self.has_daily_visitors);
         }
-        facts.daily_visitors = self.daily_visitors.is_some_and(|(_, are_added_up)| are_added_up);
+        facts.daily_visitors = self.has_daily_visitors;
     }
 
     /// Answers from increments. Returns `None` if that needs a refresh, which also reports any error.

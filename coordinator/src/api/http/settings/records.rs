@@ -304,3 +304,15 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
     json["created"] = json!(time(record.created_ms));
     json
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_parameter_one_past_its_limit_is_refused() {
+        let longest = "q".repeat(MAX_PARAMETER_BYTES);
+        assert_eq!(parse_search_parameter(&format!("?{longest}=")).ok(), Some(longest.clone()));
+        assert!(parse_search_parameter(&format!("{longest}q")).is_err());
+    }
+}
