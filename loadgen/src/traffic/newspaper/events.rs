@@ -43,7 +43,7 @@ impl Newspaper {
                 ];
                 if step.previous_page.is_none() {
                     event.values.push(value(VISIT_START, 1));
-                    step.person.mark_return(&mut event, &self.channels, self.first_date);
+                    step.person.mark_return(&mut event, &self.visit_origins, self.first_date);
                 }
                 event
             }

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use page::Page;
 use profile::{BOTS, BOTS_PER_VIEW, LINKS, PAGES_PER_VISIT, SURGE_LINK};
 use rand::RngExt as _;
-use readers::{Person, audience_profile, link_channel, visit_origin};
+use readers::{Person, audience_profile, visit_origin};
 use rhythm::{Rhythm, SURGE_SHARE, surge_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +43,6 @@ pub struct Newspaper {
     stories: Stories,
     audience: Audience,
     visit_origins: [Vec<v1::event::DimensionsEntry>; LINKS.len()],
-    channels: [Bytes; LINKS.len()],
     /// Day of the first hits, in days since 1970.
     first_date: i64,
     bots: [UserAgent; BOTS.len()],
@@ -124,7 +123,6 @@ impl Newspaper {
             stories: Stories::new(seed, now_ms),
             audience: Audience::new(seed, audience_profile(site, visits_per_second * 86_400.0)),
             visit_origins: LINKS.map(|(_, referrer, query, _)| visit_origin(referrer, query, site)),
-            channels: LINKS.map(|(_, referrer, query, _)| link_channel(referrer, query, site)),
             first_date: Timezone::default().date(from),
             bots: BOTS.map(|(_, header)| enrich::agent(header.as_bytes())),
             next_arrival_ms: from.as_unix_ms() as f64,

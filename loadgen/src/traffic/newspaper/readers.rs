@@ -6,11 +6,12 @@ use super::profile::{AGENTS, COUNTRIES, HOUR_MS, LINKS, NEW_READERS, NEWSLETTERS
 use crate::traffic::audience::{Agent, Audience, AudienceProfile, Reader};
 use crate::traffic::dimension;
 use crate::traffic::random::{Random, by_weight, fraction, hash};
-use bytes::Bytes;
 use rand::RngExt as _;
 use tidemark_model::data::calendar::Calendar;
 use tidemark_model::data::web::enrich::{self, LinkTags, UserAgent};
-use tidemark_model::data::web::visits::{DeviceHistory, LinkDetails, VISIT_CAMPAIGN, VISIT_SOURCE};
+use tidemark_model::data::web::visits::{
+    DeviceHistory, LinkDetails, VISIT_CAMPAIGN, VISIT_CHANNEL, VISIT_SOURCE,
+};
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
 /// Position of the site's own pages among the links of the audience.
@@ -116,8 +117,13 @@ impl Person {
 
     /// Marks the first view of the visit, if it is the first one of a week or a month.
     ///
-    /// `channels` has the channel of each link. A reader who first came before the day `counted_since` has no cohort.
-    pub(super) fn mark_return(&self, view: &mut v1::Event, channels: &[Bytes], counted_since: i64) {
+    /// `origins` has the [`visit_origin`] of each link. A reader who first came before the day `counted_since` has no cohort.
+    pub(super) fn mark_return(
+        &self,
+        view: &mut v1::Event,
+        origins: &[Vec<DimensionsEntry>],
+        counted_since: i64,
+    ) {
         let calendar = Calendar::default();
         let mut first_week = calendar.week_start.on_or_before(self.date);
         let mut link = usize::from(self.reader.link);
@@ -131,8 +137,9 @@ impl Person {
             }
             link = by_weight(origin, link_weights(RETURNING_HABIT));
         }
-        let history =
-            DeviceHistory { latest_date: self.date, first_week, first_channel: channels[link].clone() };
+        let channel = origins[link].iter().find(|entry| entry.key == VISIT_CHANNEL);
+        let first_channel = channel.map(|entry| entry.value.clone()).unwrap_or_default();
+        let history = DeviceHistory { latest_date: self.date, first_week, first_channel };
         history.mark(view, self.previous_date, &calendar);
     }
 
@@ -189,13 +196,6 @@ pub(super) fn audience_profile(site: &str, visits_per_day: f64) -> AudienceProfi
         loyalty_exponent: 2,
         load_ms_sigma: 0.45,
     }
-}
-
-pub(super) fn link_channel(referrer: &str, query: &str, site: &str) -> Bytes {
-    enrich::origin(referrer.as_bytes(), LinkTags::in_query(query.as_bytes()), site)
-        .channel
-        .into_owned()
-        .into()
 }
 
 /// Returns the dimensions that a visit has from its first link.
