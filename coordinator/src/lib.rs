@@ -25,6 +25,7 @@ pub mod check;
 mod cluster;
 pub mod config;
 mod events;
+mod headline_judge;
 pub mod health;
 pub mod metrics;
 mod output;
@@ -206,6 +207,8 @@ impl Coordinator {
                 async move { tokio::join!(regions.watch(), compare_receipts(&regions, &queries, every)) };
             tokio::spawn(tasks.clone().run_until_cancelled_owned(following));
         }
+        let judging = headline_judge::run(Arc::clone(&screens), config.member.clone());
+        tokio::spawn(tasks.clone().run_until_cancelled_owned(judging));
         let subscriptions = Arc::new(Subscriptions::new(
             Arc::clone(&screens),
             Arc::clone(&peers),
@@ -267,7 +270,12 @@ impl Coordinator {
             readiness,
             shared_links,
             member: config.member.clone(),
-            duties: config.extensions.iter().flat_map(|extension| extension.duties()).collect(),
+            duties: config
+                .extensions
+                .iter()
+                .flat_map(|extension| extension.duties())
+                .chain([headline_judge::DUTY.to_owned()])
+                .collect(),
             fixed_settings: config.fixed_settings(),
             link_permits: Budget::new(config.max_queries.get() as u64),
             file_permits: Budget::new(api::http::MAX_FILES),

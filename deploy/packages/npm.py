@@ -10,7 +10,7 @@ def make(to, effort):
     files = Files()
     files.add("package.json", json.dumps({"name": manifest["name"], "version": version()} | manifest, indent=2) + "\n")
     for module in (ROOT / "edge/tracker").glob("*.js"):
-        if module.name not in ("overlay.js", "script.js"):
+        if module.name not in ("headline-text.js", "headlines.js", "overlay.js", "script.js"):
             files.add(module.name.replace("tidemark", "tracker"), module)
     for file in [ROOT / "LICENSE", ROOT / "NOTICE", *(DEPLOY / "npm" / name for name in ("README.md", "index.js", "types.d.ts"))]:
         files.add(file.name, file)

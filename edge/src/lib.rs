@@ -257,6 +257,7 @@ impl Edge {
             clock: parts.clock,
             tracker: CurrentTracker::default(),
             overlay: PageScript::overlay(),
+            headlines: api::headlines::HeadlineScripts::default(),
             warnings: api::setting_warnings::SettingWarnings::default(),
             metrics: parts.metrics,
             registry: parts.registry,

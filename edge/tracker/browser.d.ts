@@ -15,5 +15,12 @@ interface Document {
 interface SVGScriptElement {
   src: string;
 }
-// The edge wraps its script in a function with this parameter (src/api/tracker.rs).
-declare const edgeSettings: { honorsDoNotTrack: boolean; sitesWithSubdomains: number[] };
+// A story whose links get other headlines. A headline without a text is the link's own, and one without a label is not counted.
+interface HeadlineTest {
+  number: number;
+  url: string;
+  title: string;
+  headlines: { text: string; label: string; share: number }[];
+}
+// The edge wraps its scripts in a function with this parameter (src/api/tracker.rs, src/api/headlines.rs).
+declare const edgeSettings: { honorsDoNotTrack: boolean; sitesWithSubdomains?: number[]; tests?: HeadlineTest[] };

@@ -16,7 +16,11 @@ const MAX_ELEMENTS = 50;
 export let heading;
 export let article;
 
-/** @returns {any[]} */
+/**
+ * @param {string} selector
+ * @param {ParentNode} parent
+ * @returns {any[]}
+ */
 export function all(selector, parent = document) {
   return [...parent.querySelectorAll(selector)];
 }
@@ -45,9 +49,20 @@ export function findStory() {
   article = (heading && heading.closest("article")) || (articles.length === 1 && articles[0]);
 }
 
-/** Returns the elements that belong to no box and to no other article. */
+/** Returns true if an element belongs to no box and to no other article. */
+export function isOfStory(element) {
+  return isOutside(element, BOXES) && isOutside(element, "article");
+}
+
+/** Returns the element that the theme marks as the text of the story. Several are the teasers of a list, or the parts of a story. */
+export function markedText() {
+  const texts = ofStory(".entry-content,[itemprop=articleBody]");
+  return texts.length === 1 && texts[0];
+}
+
+/** Returns the elements of the story that match a selector. */
 export function ofStory(selector) {
   // Of nested elements, the inner one has the value alone.
-  const elements = all(selector).filter((element) => isOutside(element, BOXES) && isOutside(element, "article") && !exists(selector, element));
+  const elements = all(selector).filter((element) => isOfStory(element) && !exists(selector, element));
   return elements.slice(0, MAX_ELEMENTS);
 }

@@ -1,10 +1,11 @@
 // Collects what a page says about itself. The edge decides what it means (src/story).
 
-import { LINKED_DATA, MAIN_HEADING, all, exists, findStory, heading, ofStory } from "./elements.js";
+import { LINKED_DATA, MAIN_HEADING, all, article, exists, findStory, heading, isOfStory, markedText, ofStory } from "./elements.js";
+import { isTeaser } from "./paywall.js";
 
 /** Names of `meta` elements, and properties of schema.org with any prefix, that can describe a story. All others stay on the page, and so does `@context`. */
 const META_NAMES = /(^parsely-page|title|author|creator|byl|byline|section|tags?|keywords|date|issued|published|published_time)$/i;
-const STORY_PROPERTIES = /(^|[:/])(headline|author|creator|articleSection|keywords|datePublished|dateCreated|datePosted|uploadDate)$/i;
+const STORY_PROPERTIES = /(^|[:/])(headline|author|creator|articleSection|keywords|datePublished|dateCreated|datePosted|uploadDate|wordCount)$/i;
 const NAME_PROPERTIES = /(^|[:/])(name|givenName|familyName)$/i;
 const LINK_PROPERTIES = /(^|[:/])(url|mainEntity|mainEntityOfPage|publisher)$/i;
 /** Keys that hold JSON-LD together: its keywords, the first hundred places of a list, and the empty key of the root. */
@@ -25,7 +26,9 @@ const ELEMENTS = {
   // Block themes mark categories as tags.
   tag: "[class^=tags] a,:not(.taxonomy-category)>[rel~=tag]:not([rel~=category])",
 };
-const ATTRIBUTES = ["title", "author", "section", "tags", "published"];
+const ATTRIBUTES = ["title", "author", "section", "tags", "published", "words"];
+/** Chinese and Japanese have no spaces, and about two characters in a word. */
+const WORD = /[\u3040-\u9fff]{1,2}|[^\s\u3040-\u9fff]+/g;
 const MAX_TEXT = 1e3;
 /** A plain element with more text is a box, and not a value. */
 const MAX_PLAIN_TEXT = 200;
@@ -102,6 +105,14 @@ function plainElements() {
   return pairs;
 }
 
+/** Returns the number of words in the paragraphs of the story; 0 for a teaser, which does not tell it. */
+function countWords(reader) {
+  const text = markedText() || article;
+  if (!text || isTeaser(text, reader)) return 0;
+  const paragraphs = all("p", text).filter((element) => isOfStory(element) && !element.closest("figure"));
+  return (paragraphs.map((element) => element.textContent).join(" ").match(WORD) || []).length;
+}
+
 /** Returns true if a part of the markup appeared on this page. Single-page apps keep that of an earlier page, for a moment or for good. */
 function isOwn(part, value, page) {
   const json = JSON.stringify(value);
@@ -135,7 +146,7 @@ function withoutWithheld({ meta, linked, items }, settings) {
 }
 
 /** Returns the markup of the current page. `settings` has the attributes of the tracker's element. */
-export function collect(page, settings) {
+export function collect(page, settings, reader) {
   const own = (part, values) => (isOwn(part, values, page) ? values : []);
   let room = MAX_MARKUP;
   function fits(value) {
@@ -154,6 +165,8 @@ export function collect(page, settings) {
     ...own("page", metaElements(/^og:(url|type)$/i)),
     ...own("meta", metaElements(META_NAMES)),
     ...own("html", plainElements()),
+    // Rounded, so that the readers of a page send the same markup, which an edge then reads once.
+    ...own("words", [countWords(reader)]).filter(Boolean).map((words) => ["html:words", String(words - (words % 100) + 50)]),
   ];
   const linked = all(LINKED_DATA).map(linkedData).filter((script, at) => isOwn(at, script, page));
   const items = own("items", microdata());

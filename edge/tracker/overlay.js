@@ -4,7 +4,7 @@
 // and it uses neither HTML text nor style sheets, so that content security policies allow it.
 (() => {
   /** @typedef {{ text: string, short: string, hint: string, mark: "more" | "less" | "" }} Label */
-  /** @typedef {{ summary: string, notes: string[], spots: (Label & { place: number, href: string })[], missing: { href: string, title: string, text: string }[] }} Report */
+  /** @typedef {{ site?: string, summary: string, notes: string[], spots: (Label & { place: number, href: string, url: string })[], missing: { href: string, title: string, text: string }[] }} Report */
   const ID = "tidemark-overlay";
   const ASK_MS = 2_000;
   const SILENCE_MS = 10_000;
@@ -19,7 +19,7 @@
 
   // Any site can open this page. Only the dashboard's origin may learn its links, and write on it.
   const dashboard = window.tidemarkDashboard.window;
-  const dashboardOrigin = new URL(window.tidemarkDashboard.address, location.href).origin;
+  const { origin: dashboardOrigin, pathname: dashboardPath } = new URL(window.tidemarkDashboard.address, location.href);
   document.getElementById(ID)?.remove();
 
   /** @type {(parent: ParentNode, tag: string, style: string, text?: string) => HTMLElement} */
@@ -98,10 +98,12 @@
     // The page may have changed since the question.
     const current = report.spots.filter(({ place, href }) => links[place - 1]?.href === href);
     layer.replaceChildren();
-    labelled = current.map(({ place, href, text, short, hint, mark }) => {
+    labelled = current.map(({ place, href, url, text, short, hint, mark }) => {
       const look = `color:#fff;background:${COLOURS[mark]};font-size:12px;line-height:16px;font-weight:600;padding:0 5px;border-radius:8px;white-space:nowrap;`;
-      const label = add(layer, "span", `${FONT}${look}position:absolute;left:0;top:0;pointer-events:auto`);
-      label.title = hint;
+      const label = add(layer, "a", `${FONT}${look}position:absolute;left:0;top:0;pointer-events:auto;text-decoration:none`);
+      // The scripts of this page can write to the dashboard's window, so a test is started only in the dashboard itself.
+      const story = new URLSearchParams({ site: report.site, view: "url", url });
+      Object.assign(label, { title: hint, href: `${dashboardOrigin}${dashboardPath}?${story}`, target: "_blank", tabIndex: -1 });
       Object.assign(label.dataset, { href, place, mark });
       return { link: links[place - 1], label, forms: [text, short].map((text) => ({ text, width: 0, height: 0 })) };
     });

@@ -1,7 +1,7 @@
 // Measures how far a story is read. It needs the layout and the text of the page, which the edge never gets.
 // biome-ignore-all lint/performance/useDomNodeTextContent: a hidden box is no pane.
 
-import { all, article, findStory, heading, ofStory } from "./elements.js";
+import { all, article, findStory, heading, markedText } from "./elements.js";
 import { isTeaser } from "./paywall.js";
 
 /** Height of a layout that scrolls in a pane, in screens. Its header may come on top of a whole screen. */
@@ -33,11 +33,9 @@ function fillsMiddle(element) {
 
 /** Returns the new value of `story`, and finds the frames. */
 function findText(reader) {
-  const texts = ofStory(".entry-content,[itemprop=articleBody]");
   // A short article far below the headline is a card, such as that of the author.
   const isCard = () => heading && article.getBoundingClientRect().top - heading.getBoundingClientRect().top > article.scrollHeight + innerHeight;
-  // Several texts are the teasers of a list, or the parts of a story.
-  const outer = (texts.length === 1 && texts[0]) || (article && !isCard() && article) || all("main").filter((element) => element.scrollHeight).pop() || all("main").pop() || document.documentElement;
+  const outer = markedText() || (article && !isCard() && article) || all("main").filter((element) => element.scrollHeight).pop() || all("main").pop() || document.documentElement;
   if (!outer.scrollHeight) {
     // A script has replaced the article.
     findStory();

@@ -2,8 +2,10 @@
 //
 // It runs in browsers of 2017. A build without npm joins the modules into one scope (build.rs), so they import names unchanged, on one line.
 
+import { clickedHeadline, markFirst, renewChoices, saveChoices } from "./choices.js";
+import { CONSENT, asksNotToBeTracked, isCounted } from "./consent.js";
 import { load, save } from "./device.js";
-import { isDriven, isStaff, obeyDashboard } from "./editors.js";
+import { isDriven, obeyDashboard } from "./editors.js";
 import { all, exists } from "./elements.js";
 import { collect, hasOwnTitle } from "./markup.js";
 import { askers, outbox } from "./posts.js";
@@ -11,7 +13,6 @@ import { noteDepth, passedMarks, resetDepth, takeDepth } from "./reading.js";
 import { nameSite, site, siteHash } from "./site.js";
 import { addSession, forgetVisit } from "./visit.js";
 
-const CONSENT = "tidemark_consent";
 const MAX_WAITING = 20;
 /** Longest waits of a view for its load time, and for the title of a single-page app. */
 const LOAD_WAIT_MS = 5e3;
@@ -19,6 +20,8 @@ const TITLE_WAIT_MS = 2.5e3;
 /** Time for which a reader counts as active after any input. */
 const ACTIVE_MS = 5e3;
 const ENGAGED_EVERY_MS = 15e3;
+/** Engaged time after which the click on a tested headline has led to reading. */
+const READING_MS = 15e3;
 /** Causes of a view after which the referrer stays, although no link was followed. */
 const RELOAD_OR_BACK = ["reload", "back_forward", "traverse", "popstate"];
 
@@ -31,8 +34,6 @@ function on(names, act) {
 const withoutParameters = (url) => url.split(/[?#]/)[0];
 
 const isVisible = () => document.visibilityState === "visible";
-
-const asksNotToBeTracked = () => navigator.doNotTrack === "1" || window.doNotTrack === "1" || navigator.globalPrivacyControl;
 
 /** @returns {any} */
 const timing = () => performance.getEntriesByType("navigation")[0] || {};
@@ -118,8 +119,7 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
   }
 
   function mayCount() {
-    const answer = consent === undefined ? load(CONSENT) : consent;
-    return !isStaff() && ("consent" in settings ? answer : answer !== false);
+    return isCounted("consent" in settings, consent);
   }
 
   /** The page's `tidemark("share", details)`, `tidemark({ consent: false })`, `tidemark({ reader: "subscriber" })` or `tidemark({ visit: callback })`. */
@@ -185,7 +185,7 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
   }
 
   function describe() {
-    Object.assign(page.markup, collect(page.key, settings));
+    Object.assign(page.markup, collect(page.key, settings, common.reader));
     // Safari tells no status, but WordPress marks its error page.
     const served = page.key === firstPage.key && (timing().responseStatus || (exists("body.error404") && 404));
     page.status = Number(settings.status) || page.status || served || undefined;
@@ -240,7 +240,8 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
       query: location.search,
       referrer: (isAgain && !page.isSent ? page.referrer : page.url) || document.referrer,
       staleCanonical: isAgain ? page.staleCanonical : page.canonical,
-      dimensions: RELOAD_OR_BACK.includes(cause) ? { previous_url: "" } : {},
+      dimensions: { previous_url: RELOAD_OR_BACK.includes(cause) ? "" : undefined, visit_headline: clickedHeadline() },
+      engaged: 0,
       status: isAgain && page.status,
       markup: {},
     };
@@ -272,7 +273,10 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
       delete settings.status;
     }
     if (mayCount()) posts.send(waiting, !wasVisible);
-    else posts.clear();
+    else {
+      posts.clear();
+      saveChoices([]);
+    }
     waiting = [];
   }
 
@@ -287,9 +291,19 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
     measure();
     if (engaged >= 1 && !isError()) {
       add("engage", { dimensions: passedMarks(), values: Object.assign({ engaged_ms: Math.round(engaged), load_ms: page.lateLoad }, takeDepth()) });
+      noteReading();
     }
     engaged = 0;
     page.lateLoad = undefined;
+  }
+
+  /** Reports that the click on a tested headline has led to reading. */
+  function noteReading() {
+    page.engaged += engaged;
+    renewChoices();
+    const choice = page.engaged >= READING_MS && mayCount() && markFirst(page.dimensions.visit_headline, "headline_read");
+    // At the time of its showing, a read is compared with the right share of the readers.
+    if (choice) add("headline_read", {}).time = choice.headline_seen;
   }
 
   function noteActivity() {
@@ -346,7 +360,7 @@ export function run(script, honorsDoNotTrack, sitesWithSubdomains = []) {
       title = document.title;
       if (!page.hasTitle) describe();
       // Some routers set the title of the next page before its address.
-      else setTimeout(() => key === page.key && collect(key, settings), TITLE_WAIT_MS);
+      else setTimeout(() => key === page.key && collect(key, settings, common.reader), TITLE_WAIT_MS);
     }).observe(document.head, { subtree: true, childList: true, characterData: true });
   }
 

@@ -50,6 +50,8 @@ const REMARKS: &[(&str, &str)] = &[
     ("access_log", "name of the imported log that the event comes from"),
     ("reader_cohort", "week and channel of the first visit, at a reader's first view of each week"),
     ("site_search", "words typed into the site's own search, if its owner has named the parameter"),
+    ("story_length", "words of the story: 0-299, 300-599, 600-1199 or 1200+"),
+    ("visit_headline", "tested headline that led to the visit's last story"),
     ("visit_entry", "first page of the visit"),
     ("visit_story", "last story that was viewed in the visit before the event"),
     ("currency", "currency of the revenue, like EUR"),

@@ -11,6 +11,7 @@
 
 pub mod cluster;
 pub mod data;
+pub mod headlines;
 pub mod owner;
 pub mod pages;
 pub mod plan;

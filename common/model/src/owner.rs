@@ -1,4 +1,4 @@
-//! Settings that owners change while the cluster runs: sites, people, tokens, mails, corrections and imports. Editors add saved views.
+//! Settings that owners change while the cluster runs: sites, people, tokens, mails, corrections and imports. Editors add saved views and headline tests.
 //!
 //! Their rules span several records. A link works once, and two owners who remove each other must not both succeed. So all records are one
 //! numbered version, which a change replaces as a whole:
@@ -10,6 +10,7 @@
 pub mod change;
 pub mod copies;
 pub mod correction;
+pub mod headline_tests;
 pub mod import;
 pub mod links;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Facts of pages: headline, authors, section, tags and time of publication.
+//! Facts of pages: headline, authors, section, tags, time of publication and length.
 //!
 //! Each view states the facts of its page, and views can differ: an editor corrects a headline, or a stranger makes one up. A `lookup` reads what
 //! the views state, with plain queries (`question`). Where they differ, the `rule` lets the latest readers decide.
@@ -13,12 +13,13 @@ pub use lookup::{Finding, Lookup, PageViews, Quality, Request};
 pub(crate) use question::viewers_measure;
 pub use question::{Days, FactSource, Question};
 
-use crate::data::calendar::SiteCalendars;
+use crate::data::calendar::{SiteCalendars, Timezone};
 use crate::data::events::list::ListDimension;
 use crate::data::events::timestamp::parse_plain_utc;
 use crate::data::frames::cardinality::OTHER;
 use crate::data::time::EventTime;
 use crate::data::web::story::date::Publication;
+use crate::data::web::story::length::STORY_LENGTH;
 use crate::query::Predicate;
 
 /// Dimension that describes a page rather than its reader.
@@ -34,11 +35,14 @@ pub enum Fact {
     Tag,
     /// The time of publication.
     PublishedAt,
+    /// The band of its number of words.
+    Length,
 }
 
 impl Fact {
     /// All facts.
-    pub const ALL: [Self; 5] = [Self::Title, Self::Author, Self::Section, Self::Tag, Self::PublishedAt];
+    pub const ALL: [Self; 6] =
+        [Self::Title, Self::Author, Self::Section, Self::Tag, Self::PublishedAt, Self::Length];
 
     /// Returns the name of the dimension.
     pub const fn name(self) -> &'static str {
@@ -48,6 +52,7 @@ impl Fact {
             Self::Section => "section",
             Self::Tag => "tag",
             Self::PublishedAt => "published_at",
+            Self::Length => STORY_LENGTH,
         }
     }
 
@@ -128,10 +133,20 @@ pub fn publication_time(text: &str) -> Option<EventTime> {
 
 /// Reads a stored time of publication of a site.
 pub fn publication_time_on(site: &str, calendars: &SiteCalendars, text: &str) -> Option<EventTime> {
-    if text.ends_with('Z') || !is_name(text) {
-        return publication_time(text);
+    if needs_zone(text) {
+        publication_time_in(text, &calendars.of(site).timezone)
+    } else {
+        publication_time(text)
     }
-    Some(Publication::parse(text)?.time_in(&calendars.of(site).timezone))
+}
+
+/// Reads a stored time of publication of a site in this zone.
+pub(crate) fn publication_time_in(text: &str, timezone: &Timezone) -> Option<EventTime> {
+    if needs_zone(text) { Some(Publication::parse(text)?.time_in(timezone)) } else { publication_time(text) }
+}
+
+fn needs_zone(text: &str) -> bool {
+    is_name(text) && !text.ends_with('Z')
 }
 
 /// Returns false for the texts that stand for no value or for many.

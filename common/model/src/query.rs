@@ -17,6 +17,7 @@ pub mod scan;
 mod statistic;
 mod steps;
 pub mod stories;
+mod story_dates;
 mod top;
 mod urls;
 pub mod versus;
@@ -27,6 +28,7 @@ pub use forms::begins_with_date;
 use forms::{FormsPredicate, SpellingsPredicate};
 pub use measures::{split_measures, split_ratio, split_statistic};
 pub use minutes::MINUTE_STEPS;
+pub use story_dates::DateField;
 pub use top::shortlist::{ListStage, NodeSums};
 pub use urls::has_own_pages;
 pub use urls::{StoredUrls, UrlLookup, UrlPredicate};
@@ -41,6 +43,7 @@ use crate::data::schema::{Aggregate, KIND_FIELD, MINUTE_FIELD, MORE_PREFIX, Meas
 pub use crate::data::similar;
 use crate::data::text::contains_any_case;
 use crate::data::time::{BucketStart, EventTime, Granularity};
+use crate::pages::Fact;
 use derived::Formula;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -160,6 +163,8 @@ pub enum Field {
     Url,
     /// The dimension of this name, which may be [ad hoc](is_ad_hoc).
     Dimension(String),
+    /// A field that scans derive from the time of publication.
+    Date(DateField),
 }
 
 impl Field {
@@ -170,13 +175,15 @@ impl Field {
             Self::Url => "url",
             Self::Dimension(name) if name == KIND_FIELD => KIND,
             Self::Dimension(name) => name,
+            Self::Date(field) => field.name(),
         }
     }
 
-    /// Returns the name under which rows have this field among their dimensions.
+    /// Returns the name under which rows have this field, or its source, among their dimensions.
     pub fn dimension(&self) -> Option<&str> {
         match self {
             Self::Dimension(name) => Some(name),
+            Self::Date(_) => Some(Fact::PublishedAt.name()),
             Self::Site | Self::Url => None,
         }
     }
@@ -329,6 +336,7 @@ impl Predicate {
     pub fn for_field(self, field: &Field) -> Self {
         match field.list() {
             Some(list) => Self::List(list, Box::new(self)).with_forms(field),
+            None if matches!(field, Field::Date(_)) => self,
             None if *field == Field::Site => self.with_site_names(),
             None => self.with_spellings(field).with_forms(field),
         }
@@ -457,7 +465,13 @@ impl Query {
         self.dimension_names().collect()
     }
 
-    /// The same in any order, and with repetitions.
+    /// Returns the derived fields among the groups and filters.
+    pub fn date_fields(&self) -> impl Iterator<Item = DateField> {
+        let fields = self.group_by.iter().chain(self.filters.iter().map(|filter| &filter.field));
+        fields.filter_map(|field| if let Field::Date(field) = field { Some(*field) } else { None })
+    }
+
+    /// The same as [`all_dimensions`](Self::all_dimensions) in any order, and with repetitions.
     pub fn dimension_names(&self) -> impl Iterator<Item = &str> {
         self.group_by
             .iter()

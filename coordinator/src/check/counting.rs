@@ -9,6 +9,7 @@ use tidemark_model::data::events::personal_names::is_personal;
 use tidemark_model::data::similar::similar;
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::canonical::is_host_of;
+use tidemark_model::headlines;
 use url::Url;
 
 /// Two trackers send their views within this time. A reload by hand takes longer.
@@ -21,7 +22,8 @@ const MIN_CROWDED_ARRIVALS: usize = 20;
 /// Findings of one rule, each about another name or host.
 const MAX_NAMES: usize = 5;
 /// Kinds that trackers send by themselves. A schema without a measure for them is intended.
-const AUTOMATIC_KINDS: [&str; 4] = ["engage", "link_click", "outbound_link", "download"];
+const AUTOMATIC_KINDS: [&str; 7] =
+    ["engage", "link_click", "outbound_link", "download", headlines::SEEN, headlines::CLICK, headlines::READ];
 
 pub(super) fn findings(events: &[CountedEvent], subject: &Subject) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -58,7 +58,7 @@ fn to_csv(answer: &v1::Answer, has_header: bool) -> Vec<u8> {
 }
 
 fn name_of_empty(column: &str) -> &'static str {
-    let column = FactField::parse(column).map_or(column, |field| field.fact.name());
+    let column = FactField::parse(column).map_or(column, |field| field.fact_name());
     EMPTY.iter().find(|(name, _)| *name == column).map_or(UNKNOWN, |(_, name)| name)
 }
 

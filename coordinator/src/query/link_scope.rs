@@ -25,7 +25,7 @@ use tidemark_model::query::partial::TooManyRows;
 use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::FactField;
 use tidemark_model::query::stories::goal::has_goal;
-use tidemark_model::query::{DEFAULT_LIMIT, Query, QueryError, split_ratio, split_statistic};
+use tidemark_model::query::{DEFAULT_LIMIT, DateField, Query, QueryError, split_ratio, split_statistic};
 use tidemark_model::usual::Mode;
 use tidemark_proto::v1::{self, Cause, value::Kind};
 use tidemark_server::access::token::Scope;
@@ -49,6 +49,7 @@ const DIMENSIONS: &[&str] = &[
     "referrer",
     "section",
     "source",
+    "story_length",
     "subdivision",
     "tag",
     "title",
@@ -130,6 +131,16 @@ pub(crate) fn restrict<'a>(
     if query.limit_per_site > 0 {
         return Err(QueryError::new("limitPerSite", "is not for shared links: leave it out").into());
     }
+    // The days of another zone have other stories.
+    if !query.timezone.is_empty()
+        && filters(caller).iter().any(|filter| DateField::parse(&filter.dimension, schema).is_some())
+    {
+        return Err(QueryError::new(
+            "timezone",
+            "is not for a shared link with a filter by date: leave it out",
+        )
+        .into());
+    }
     if shows_goals(caller) && has_goal(&query, schema) {
         return Ok(Cow::Owned(goals::restrict(query.into_owned(), filters(caller), schema)?));
     }
@@ -206,6 +217,7 @@ impl LinkScope {
         let name = event_field(name);
         name == "url"
             || name == "site"
+            || DateField::parse(name, schema).is_some_and(|field| DateField::OF_PAGES.contains(&field))
             || (self.shows_dimension(name) && schema.dimension_index(name).is_some())
     }
 

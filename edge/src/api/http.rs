@@ -2,6 +2,7 @@
 
 use crate::api::address::{self, Client, TrustedProxies, UNKNOWN_ADDRESS};
 use crate::api::cdn;
+use crate::api::headlines::HeadlineScripts;
 use crate::api::refusal::{self, RefusalReason};
 use crate::api::setting_warnings::SettingWarnings;
 use crate::api::tracker::{CurrentTracker, PageScript};
@@ -82,6 +83,7 @@ pub(crate) struct AppState {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) tracker: CurrentTracker,
     pub(crate) overlay: PageScript,
+    pub(crate) headlines: HeadlineScripts,
     pub(crate) warnings: SettingWarnings,
     pub(crate) metrics: EdgeMetrics,
     pub(crate) registry: Arc<Mutex<Registry>>,
@@ -152,7 +154,7 @@ pub(crate) async fn overlay(State(app): State<Arc<AppState>>, headers: HeaderMap
     for_any_origin(app.overlay.reply(&headers))
 }
 
-fn for_any_origin(mut reply: Response) -> Response {
+pub(super) fn for_any_origin(mut reply: Response) -> Response {
     reply.headers_mut().insert(RESOURCE_POLICY, HeaderValue::from_static("cross-origin"));
     reply
 }

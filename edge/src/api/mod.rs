@@ -5,6 +5,7 @@ pub(crate) mod address;
 pub(crate) mod cdn;
 pub(crate) mod check;
 pub(crate) mod collect;
+pub(crate) mod headlines;
 pub(crate) mod http;
 pub(crate) mod json;
 pub(crate) mod passed;

@@ -3,7 +3,7 @@
 //! Browsers cannot keep a secret, so only the metrics require a token. The sites that an edge accepts are in its settings.
 
 use crate::api::http::{self, AppState};
-use crate::api::{check, collect, passed};
+use crate::api::{check, collect, headlines, passed};
 use crate::peers::message;
 use crate::trackers;
 use axum::Router;
@@ -124,6 +124,13 @@ pub(crate) fn router(app: Arc<AppState>, access: &Access) -> Router {
         .route(
             script("/overlay.js", "The overlay for editors").manual("homepage.md#the-overlay"),
             http::overlay,
+        )
+        .route(
+            script("/headlines.js", "The script for headline tests")
+                .manual("headlines.md#for-your-developer")
+                .parameters(&[Field::SITE])
+                .errors(&[400, 403]),
+            headlines::get,
         )
         .route(
             Route::get("/v1/check", Open, "The fate that a post would have")

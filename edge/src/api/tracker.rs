@@ -10,7 +10,7 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::sync::Arc;
@@ -31,6 +31,7 @@ pub(crate) struct PageScript {
     gzip: Bytes,
     /// Hash of the content. Each encoding adds a suffix.
     tag: String,
+    cache_control: &'static str,
 }
 
 /// The tracker for the sites that the edge knows now.
@@ -62,17 +63,22 @@ impl PageScript {
             hashes.extend(canonical::site_spellings(site).iter().map(|spelling| site_hash(spelling)));
         }
         let settings = json!({ "honorsDoNotTrack": !ignore_do_not_track, "sitesWithSubdomains": hashes });
-        Self::new(&format!("((edgeSettings)=>{{{TRACKER}}})({settings});\n"))
+        Self::with_settings(TRACKER, &settings, CACHE)
+    }
+
+    /// Prepares a script that reads `edgeSettings`.
+    pub(crate) fn with_settings(source: &str, settings: &Value, cache_control: &'static str) -> Self {
+        Self::new(&format!("((edgeSettings)=>{{{source}}})({settings});\n"), cache_control)
     }
 
     pub(crate) fn overlay() -> Self {
-        Self::new(OVERLAY)
+        Self::new(OVERLAY, CACHE)
     }
 
-    fn new(source: &str) -> Self {
+    fn new(source: &str, cache_control: &'static str) -> Self {
         let plain = Bytes::from(source.to_owned());
         let tag = format!("{:016x}", xxh3_64(&plain));
-        Self { gzip: compressed(&plain).unwrap_or_default(), plain, tag }
+        Self { gzip: compressed(&plain).unwrap_or_default(), plain, tag, cache_control }
     }
 
     /// Returns the script, or 304 if the browser's copy is current.
@@ -92,7 +98,7 @@ impl PageScript {
             *reply.status_mut() = StatusCode::NOT_MODIFIED;
         }
         let all = reply.headers_mut();
-        all.insert(CACHE_CONTROL, HeaderValue::from_static(CACHE));
+        all.insert(CACHE_CONTROL, HeaderValue::from_static(self.cache_control));
         all.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
         // The tag has only hexadecimal digits and quotes.
         all.extend(HeaderValue::from_str(&tag).ok().map(|tag| (ETAG, tag)));
@@ -155,6 +161,8 @@ mod tests {
             let module = entry.unwrap().path();
             if module.extension().is_some_and(|extension| extension == "js")
                 && !module.ends_with("overlay.js")
+                && !module.ends_with("headlines.js")
+                && !module.ends_with("headline-text.js")
             {
                 let source = std::fs::read_to_string(&module).unwrap();
                 assert!(

@@ -31,6 +31,7 @@ use tidemark_model::data::web::canonical::{self, KeepParams};
 use tidemark_model::data::web::enrich::{self, AgentCache, ClientHints, LinkTags, PageLoad, UserAgent};
 use tidemark_model::data::web::visitor::DAILY_VIEW;
 use tidemark_model::data::web::visits;
+use tidemark_model::headlines;
 use tidemark_proto::v1;
 use tidemark_proto::v1::Reason;
 use tidemark_proto::v1::event::{DimensionsEntry, ValuesEntry};
@@ -39,7 +40,7 @@ use visitor::{VisitorMode, Visitors};
 /// Usual numbers of dimensions from the request, from a referrer, and from a story. Unused room costs page faults while events wait for their batch.
 const REQUEST_DIMENSIONS: usize = 5;
 const REFERRER_DIMENSIONS: usize = 4;
-const STORY_DIMENSIONS: usize = 5;
+const STORY_DIMENSIONS: usize = 6;
 /// Most events have one of these kinds, and one of these channels.
 const FREQUENT_WORDS: [&str; 5] = ["view", "engage", "direct", "internal", "search"];
 
@@ -259,8 +260,13 @@ impl EventBuilder {
         let values = std::mem::take(&mut posted.values);
         event.values.extend(values.into_iter().map(|(key, value)| ValuesEntry { key: key.into(), value }));
         event.values.extend(is_daily_view.then(|| ValuesEntry { key: DAILY_VIEW.into(), value: 1 }));
+        // A read has the time of its showing, at which the reader was not on this page yet.
+        let is_backdated = kind == headlines::READ;
+        if is_backdated {
+            (event.visitor, event.visitor_hash) = (Bytes::new(), 0);
+        }
         let bot = (!client.bot_class.is_empty()).then_some(client.browser);
-        let visit = if rejected.is_some() || context.is_retry {
+        let visit = if rejected.is_some() || context.is_retry || is_backdated {
             VisitOf::Nobody
         } else {
             self.visit(posted, &event, context)?

@@ -114,7 +114,10 @@ impl CheckIn {
                 .to(&node)
                 .ok()
                 .map(|link| EdgesClient::new(link).max_decoding_message_size(MAX_REPLY_BYTES));
-            let added = list_sites(client.clone()).await;
+            let added = list_sites(client.clone()).await.map(|reply| {
+                known.set_shown_stories(reply.stories);
+                reply.sites.join("\n")
+            });
             let sites = added.as_deref().and_then(|added| known.if_changed(added));
             if let Some(sites) = &sites {
                 self.follow(sites);
@@ -282,7 +285,7 @@ fn draw_secret(peers: &Peers) -> io::Result<()> {
     Ok(())
 }
 
-async fn list_sites(client: Option<EdgesClient<Link>>) -> Option<String> {
+async fn list_sites(client: Option<EdgesClient<Link>>) -> Option<v1::EdgeSitesReply> {
     let reply = timeout(TIMEOUT, client?.list_sites(v1::EdgeSitesRequest {})).await.ok()?.ok()?;
-    Some(reply.into_inner().sites.join("\n"))
+    Some(reply.into_inner())
 }

@@ -103,7 +103,7 @@ impl PostedEvent<'_> {
     }
 
     fn may_convert(&self) -> bool {
-        !self.is_view() && !matches!(self.kind.trim(), "engage" | "link_click")
+        !self.is_view() && !super::is_added_by_tracker(self.kind.trim())
     }
 }
 

@@ -28,6 +28,7 @@ use tidemark_model::data::events::json;
 use tidemark_model::data::events::post::{BodyError, JsonEvent, JsonPost};
 use tidemark_model::data::events::sender_clock::SenderClock;
 use tidemark_model::data::web::canonical::MAX_RAW_URL_BYTES;
+use tidemark_model::headlines;
 use trail::{Landing, PostedSession, PostedTrail};
 use url::form_urlencoded;
 
@@ -108,6 +109,10 @@ pub(crate) struct PostedEvent<'a> {
     pub(crate) visit_text: Option<String>,
 }
 
+fn is_added_by_tracker(kind: &str) -> bool {
+    matches!(kind, "engage" | "link_click") || headlines::KINDS.contains(&kind)
+}
+
 impl PostedEvent<'_> {
     pub(crate) fn is_view(&self) -> bool {
         matches!(self.kind.trim(), "" | "view")
@@ -115,7 +120,7 @@ impl PostedEvent<'_> {
 
     /// Returns true for a view, and for the events that a tracker adds to one by itself.
     pub(crate) fn belongs_to_view(&self) -> bool {
-        self.is_view() || (self.is_from_page && matches!(&*self.kind, "engage" | "link_click"))
+        self.is_view() || (self.is_from_page && is_added_by_tracker(&self.kind))
     }
 
     /// Returns true if the sender names the visitor or the address, which need not be its own.

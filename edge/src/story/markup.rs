@@ -3,7 +3,7 @@
 //! `{"meta": [[name, content]], "linked": [JSON-LD], "items": [microdata in the form of JSON-LD]}`. Beside the page's `meta` elements, `meta` has
 //! the tracker's attributes as `data-NAME`, and the texts of plain elements as `html:NAME`. A plain element outside of
 //! the story's `article` is `loose:NAME`. `html:class` has the classes of the body. `html:kind` is `form` for a page that
-//! looks like a checkout, and else empty.
+//! looks like a checkout, and else empty. `html:words` is the number of words in the paragraphs of the story.
 
 use super::dates::{DateReader, Permalink, is_near};
 use super::things::{Class, PageIdentity, Things};
@@ -15,8 +15,8 @@ use std::collections::BTreeSet;
 use tidemark_model::data::events::list::{ListDimension, MAX_GROUPED_ITEMS, SEPARATOR, is_full_name};
 use tidemark_model::data::web::story::date::Publication;
 use tidemark_model::data::web::story::headline::{SiteNames, as_heading, as_last_heading, is_home, path};
-use tidemark_model::data::web::story::names;
 use tidemark_model::data::web::story::text::{folded, is_name, readable, shortened};
+use tidemark_model::data::web::story::{length, names};
 use unicode_normalization::{UnicodeNormalization as _, is_nfc};
 
 /// Places to look for a value. Each has names with spaces between them, in the order of preference.
@@ -64,6 +64,7 @@ const PUBLISHED: &[Source] = &[
     ),
     Meta("citation_publication_date sailthru.date html:published"),
 ];
+const WORDS: &[Source] = &[Articles("wordCount"), Others("wordCount"), Meta("html:words")];
 
 /// Other pages than articles have the time of their last change here.
 const ARTICLE_PUBLISHED: &[Source] = &[Meta("date dc.date dcterms.date")];
@@ -140,6 +141,7 @@ impl Markup {
             section: shortened(&page.section(is_story).unwrap_or_default()).to_owned(),
             tag: names::join(ListDimension::Tag, &tags),
             published_at: published.map(|time| time.to_string()).unwrap_or_default(),
+            length: length::band(page.words(is_story).unwrap_or_default()),
         }
     }
 
@@ -369,6 +371,15 @@ impl<'a> OwnMarkup<'a> {
         let (of_site, of_story): (Vec<_>, Vec<_>) =
             lists.partition(|tags| tags.first().is_some_and(|tag| site_names.contains(tag)));
         if of_story.is_empty() { of_site.concat() } else { of_story.concat() }
+    }
+
+    fn words(&self, is_story: bool) -> Option<u64> {
+        if let Some(given) = self.markup.contents("data-words").next() {
+            return length::parse_words(given);
+        }
+        // Templates write 0 for an unknown length.
+        let counts = self.candidates(if is_story { WORDS } else { &[] }).flatten();
+        counts.filter_map(|text| length::parse_words(&text)).find(|&words| words > 0)
     }
 
     fn published(&self, is_error: bool) -> Option<Publication> {

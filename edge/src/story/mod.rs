@@ -1,4 +1,4 @@
-//! Headline, authors, section, tags and time of publication of a page.
+//! Headline, authors, section, tags, time of publication and length of a page.
 //!
 //! These dimensions come from the markup that the tracker has collected. A dimension that a sender gives stays as it is.
 //!
@@ -19,6 +19,7 @@ use std::sync::Arc;
 use tidemark_model::data::events::event::MAX_DIMENSION_BYTES;
 use tidemark_model::data::events::json;
 use tidemark_model::data::web::story::headline::SiteNames;
+use tidemark_model::data::web::story::length::STORY_LENGTH;
 use tidemark_model::data::web::story::{checkout, is_among, text};
 
 /// Markup of an event that has the same as the last event with markup in its post.
@@ -36,6 +37,7 @@ pub(crate) struct Story {
     section: String,
     tag: String,
     published_at: String,
+    length: &'static str,
     /// True if the title is that of an error page.
     says_not_found: bool,
     /// True if the only time has two readings, like `03/04/2024`.
@@ -137,13 +139,14 @@ impl Story {
     /// Returns the names and values of the dimensions that are set.
     pub(crate) fn dimensions(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let all = [
-            ("author", &self.author),
+            ("author", self.author.as_str()),
             ("published_at", &self.published_at),
             ("section", &self.section),
+            (STORY_LENGTH, self.length),
             ("tag", &self.tag),
             ("title", &self.title),
         ];
-        all.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name, value.as_str()))
+        all.into_iter().filter(|(_, value)| !value.is_empty())
     }
 }
 

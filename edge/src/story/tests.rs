@@ -517,3 +517,22 @@ proptest! {
         prop_assert!(!story.contains(char::is_control));
     }
 }
+
+#[test]
+fn a_length_comes_from_the_site_before_the_count_of_the_tracker() {
+    let dated = json!(["article:published_time", "2024-03-12"]);
+    let counted = json!(["html:words", "350"]);
+    let stated = |words: Value| json!([{ "@type": "NewsArticle", "headline": "Storm", "wordCount": words }]);
+    for (markup, expected) in [
+        (json!({ "meta": [dated, counted] }), "300-599"),
+        (json!({ "meta": [dated, counted], "linked": stated(json!(1_200)) }), "1200+"),
+        (json!({ "meta": [dated, counted], "linked": stated(json!("1,199 words")) }), "600-1199"),
+        (json!({ "meta": [dated, counted], "linked": stated(json!(0)) }), "300-599"),
+        (json!({ "meta": [dated, counted, ["data-words", "299"]], "linked": stated(json!(1_200)) }), "0-299"),
+        (json!({ "meta": [dated, counted, ["data-words", ""]] }), ""),
+        (json!({ "meta": [counted] }), ""),
+    ] {
+        let story = markup::Markup::parse(&markup.to_string()).story("a.example", "https://a.example/storm");
+        assert_eq!(story.length, expected, "{markup}");
+    }
+}

@@ -17,8 +17,8 @@ const MAX_PROPERTIES: usize = 16;
 /// Start of the dimension of a property whose own name is taken.
 const PROPERTY: &str = "property_";
 /// Default dimensions that only the sender can know.
-const OF_SENDERS: [&str; 8] =
-    ["author", "section", "tag", "published_at", "reader", "loyalty", "currency", LINK_URL];
+const OF_SENDERS: [&str; 9] =
+    ["author", "section", "tag", "published_at", "story_length", "reader", "loyalty", "currency", LINK_URL];
 /// Longest engaged time of an event. Old versions of Plausible's tracker send the time since 1970.
 const MAX_ENGAGED: Duration = Duration::from_secs(30 * 86_400);
 

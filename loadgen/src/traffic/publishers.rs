@@ -319,7 +319,9 @@ mod tests {
                 "link_url",
                 "reader_cohort",
                 "site_search",
+                "story_length",
                 "visit_content",
+                "visit_headline",
                 "visit_medium",
                 "visit_term"
             ])

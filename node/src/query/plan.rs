@@ -153,7 +153,10 @@ fn selects_few_stories(query: &Query) -> bool {
 
 /// The bound on omitted pages holds for one spelling of a site. The small address of a moved page may belong to a row of another node.
 fn can_omit_small_pages(query: &Query) -> bool {
-    query.versus.is_none() && !query.has_spread_urls && !query.has_spread_moves()
+    query.versus.is_none()
+        && !query.has_spread_urls
+        && !query.has_spread_moves()
+        && query.date_fields().next().is_none()
 }
 
 impl fmt::Display for Strategy {

@@ -477,3 +477,22 @@ async fn live_answers_of_a_link_leave_memory_to_editors_and_other_links() {
     assert_eq!(open(&cluster, &link, &large).await.status(), 400);
     assert_eq!(open(&cluster, "/", &large).await.status(), 200);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_time_zone_does_not_widen_a_link_by_date() {
+    let clock = noon();
+    advance(&clock, Duration::from_secs(30));
+    let cluster = newsroom(1, clock).await;
+    let story = |url: &str, published_at: &str| json!({ "site": "example.com", "url": url, "dimensions": { "published_at": published_at } });
+    let stories = [story("/shared", "2024-03-01T23:00:00Z"), story("/next-day", "2024-03-02T01:00:00Z")];
+    crate::answers::newsroom::post(&cluster, &stories).await;
+    let (link, _) =
+        share(&cluster, json!({ "filters": [{ "dimension": "published_on", "in": ["2024-03-01"] }] })).await;
+    let answer: Value =
+        open(&cluster, &link, &format!("{QUERY}&groupBy=url,story_age")).await.json().await.unwrap();
+    assert_eq!(answer["rows"], json!([["/shared", "older", 1]]), "{answer}");
+    let (_, file) = cluster.http.get(&format!("{link}{QUERY}&groupBy=url&format=csv&limit=all")).await;
+    assert!(file.contains("/shared") && !file.contains("/next-day"), "{file}");
+    let shifted = open(&cluster, &link, &format!("{QUERY}&groupBy=url&timezone=America/New_York")).await;
+    assert_eq!(shifted.status(), 400);
+}

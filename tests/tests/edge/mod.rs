@@ -4,6 +4,7 @@
 mod admission;
 mod as_sent;
 mod counting;
+mod headlines;
 mod ids;
 mod invalid;
 mod orders;

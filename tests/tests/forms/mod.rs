@@ -14,4 +14,5 @@ mod random_screens;
 pub(crate) mod runner;
 mod shared_pass;
 mod stories;
+mod story_dates;
 pub(crate) mod support;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod goal;
+mod headline_test;
 mod history;
 mod intro;
 mod live;

@@ -176,7 +176,11 @@ fn describe_restored(record: &v1::OwnerRecord) -> Option<String> {
         Content::Removal(_) => {
             format!("stays hidden, and is not erased until an owner removes it again: {sites}")
         }
-        Content::Site(_) | Content::Correction(_) | Content::Import(_) | Content::View(_) => return None,
+        Content::Site(_)
+        | Content::Correction(_)
+        | Content::Import(_)
+        | Content::View(_)
+        | Content::HeadlineTest(_) => return None,
     })
 }
 

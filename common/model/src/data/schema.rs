@@ -16,10 +16,11 @@ use crate::data::events::event::OTHER_REQUEST;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::moments::VisitorPart;
+use crate::data::web::story::length::STORY_LENGTH;
 use crate::data::web::visitor::DAILY_VIEW;
 use crate::data::web::visits::{
-    MONTHLY_READER, READER_COHORT, RECENT_STORY, VISIT_CHANNEL, VISIT_CONTENT, VISIT_ENTRY, VISIT_MEDIUM,
-    VISIT_STORY, VISIT_TERM, WEEKLY_READER, is_mark,
+    MONTHLY_READER, READER_COHORT, RECENT_STORY, VISIT_CHANNEL, VISIT_CONTENT, VISIT_ENTRY, VISIT_HEADLINE,
+    VISIT_MEDIUM, VISIT_STORY, VISIT_TERM, WEEKLY_READER, is_mark,
 };
 use crate::data::wire::is_same_text;
 use std::collections::BTreeSet;
@@ -27,7 +28,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// Dimensions of the default schema. New ones go to the end: see [`SchemaLists`].
-pub const DEFAULT_DIMENSIONS: [&str; 38] = [
+pub const DEFAULT_DIMENSIONS: [&str; 40] = [
     "referrer",
     "channel",
     "campaign",
@@ -66,6 +67,8 @@ pub const DEFAULT_DIMENSIONS: [&str; 38] = [
     ACCESS_LOG,
     READER_COHORT,
     SITE_SEARCH,
+    STORY_LENGTH,
+    VISIT_HEADLINE,
 ];
 
 /// Dimension with the name of the imported log that an event comes from, by which an owner can undo that import.
@@ -110,10 +113,12 @@ pub const DEFAULT_MEASURES: [&str; 21] = [
 
 /// Default dimensions, values and measures that no event had before they had columns. So no answer lacks them, and no list in settings needs
 /// them. Exports have them last.
-const OPTIONAL_DEFAULTS: [&str; 9] = [
+const OPTIONAL_DEFAULTS: [&str; 11] = [
     ACCESS_LOG,
     READER_COHORT,
     SITE_SEARCH,
+    STORY_LENGTH,
+    VISIT_HEADLINE,
     DAILY_VIEW,
     WEEKLY_READER,
     MONTHLY_READER,

@@ -7,6 +7,7 @@ use crate::data::calendar::ALL_SITES;
 use crate::data::excerpt::quoted;
 use crate::data::time::EventTime;
 use crate::data::web::canonical::join_sites;
+use crate::headlines;
 use crate::query::corrections::moves_folder;
 use prost::Message as _;
 use std::time::Duration;
@@ -70,7 +71,7 @@ fn limit(record: &v1::OwnerRecord) -> (&'static str, usize) {
         Some(Content::Correction(_)) => ("moved addresses", 1_000),
         Some(Content::Import(_)) => ("imports", 500),
         Some(Content::View(_)) => ("saved views", 50),
-        Some(Content::Site(_) | Content::Removal(_)) | None => ("", usize::MAX),
+        Some(Content::Site(_) | Content::Removal(_) | Content::HeadlineTest(_)) | None => ("", usize::MAX),
     }
 }
 
@@ -162,7 +163,7 @@ fn author_for<'a>(mail: &'a v1::Mail, address: &str) -> Option<&'a str> {
 pub fn save_view(version: &mut v1::OwnerSettings, record: v1::OwnerRecord) -> Result<(), Refusal> {
     let Some(Content::View(view)) = &record.content else { unreachable!("the record has a view") };
     let sites = &join_sites(&record.sites);
-    check_editor(version, &record.author, sites)?;
+    check_editor(version, &record.author, sites, "saved views")?;
     if let Some((_, other)) = saved_views(version, sites).find(|(_, other)| other.timezone != view.timezone) {
         let (name, timezone) = (quoted(&other.name), &other.timezone);
         return Err(Refusal::Conflict(format!(
@@ -194,7 +195,7 @@ pub fn delete_view(
     site: &str,
     id: &str,
 ) -> Result<(), Refusal> {
-    check_editor(version, holder, site)?;
+    check_editor(version, holder, site, "saved views")?;
     if saved_views(version, site).any(|(record, _)| record.id == id) {
         version.records.retain(|record| record.id != id);
     }
@@ -202,14 +203,19 @@ pub fn delete_view(
 }
 
 /// A session may be older than the version.
-fn check_editor(version: &v1::OwnerSettings, holder: &str, site: &str) -> Result<(), Refusal> {
+pub(super) fn check_editor(
+    version: &v1::OwnerSettings,
+    holder: &str,
+    site: &str,
+    records: &str,
+) -> Result<(), Refusal> {
     if keeps_role(version, holder, Role::Editor, site) {
         return Ok(());
     }
-    Err(Refusal::Conflict(format!("only an editor of {site} can change its saved views: ask an owner")))
+    Err(Refusal::Conflict(format!("only an editor of {site} can change its {records}: ask an owner")))
 }
 
-fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
+pub(super) fn check_limits(version: &v1::OwnerSettings, added: &v1::OwnerRecord) -> Result<(), Refusal> {
     let (plural, most) = limit(added);
     for site in &added.sites {
         let records = version.records.iter().filter(|record| record.sites.contains(site));
@@ -436,7 +442,7 @@ pub fn end_erasure(version: &mut v1::OwnerSettings, site: &str, now: EventTime) 
 ///
 /// People, tokens and mails may have been removed since the backup, and links may have been used. The clocks of removed sites stop, because a
 /// backup may be restored just to get one of them back.
-pub fn suspend(version: &mut v1::OwnerSettings) {
+pub fn suspend(version: &mut v1::OwnerSettings, now: EventTime) {
     for record in &mut version.records {
         match &mut record.content {
             Some(Content::Person(person)) => {
@@ -446,6 +452,8 @@ pub fn suspend(version: &mut v1::OwnerSettings) {
             }
             Some(Content::Token(_) | Content::Mail(_)) => record.is_suspended = true,
             Some(Content::Removal(removal)) => (removal.erase_at_ms, removal.is_erasing) = (None, false),
+            // An editor may have withdrawn a headline since.
+            Some(Content::HeadlineTest(test)) => headlines::stop(test, now),
             Some(Content::Site(_) | Content::Correction(_) | Content::Import(_) | Content::View(_))
             | None => {}
         }

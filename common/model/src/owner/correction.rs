@@ -41,7 +41,9 @@ const USUAL_REACH: Duration = Duration::from_hours(24 * 120);
 /// If a filter is not about the events themselves, names a field outside the schema, or stands for too many addresses.
 pub fn hide_matching(plan: &Plan, moves: Option<&Moves>) -> Result<v1::HiddenEvents, QueryError> {
     let query = &plan.query;
-    let is_lasting = |field: &Field| *field != Field::Site && !field.name().starts_with(MORE_PREFIX);
+    let is_lasting = |field: &Field| {
+        !matches!(field, Field::Site | Field::Date(_)) && !field.name().starts_with(MORE_PREFIX)
+    };
     if !plan.is_plain() || !query.filters.iter().all(|filter| is_lasting(&filter.field)) {
         return Err(QueryError::new(
             "filters",

@@ -122,7 +122,7 @@ fn a_removed_site_can_be_restored_until_its_erasure_begins() {
     assert!(change::delete(&mut version.clone(), &ann, "removal").is_err());
 
     let mut restored = version.clone();
-    change::suspend(&mut restored);
+    change::suspend(&mut restored, due);
     assert!(change::begin_erasures(&mut restored, EventTime::MAX).is_empty());
 
     change::end_erasure(&mut version, "a", due);

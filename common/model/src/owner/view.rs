@@ -21,7 +21,8 @@ const MAX_FILTER_BYTES: usize = 4 << 10;
 const MAX_SITE_LIST_BYTES: usize = 4 << 10;
 
 /// Dimensions of a page, which select the credited story of a conversion.
-const STORY_DIMENSIONS: [&str; 4] = ["title", "author", "section", "tag"];
+const STORY_DIMENSIONS: [&str; 7] =
+    ["title", "author", "section", "tag", "story_length", "story_age", "published_on"];
 /// Dimensions of the link to one page. At a conversion, that link is from the checkout.
 const ARRIVAL_DIMENSIONS: [&str; 7] =
     ["referrer", "referrer_url", "previous_url", "published_at", "link_place", "request", "status"];
@@ -140,7 +141,7 @@ pub fn check_filters(filters: &[v1::Filter], schema: &Schema, now: EventTime) ->
 /// Excludes the kind, because reports select kinds by their measures.
 fn is_dimension(name: &str, schema: &Schema, now: EventTime) -> bool {
     !["site", KIND_FIELD, kind_filter_name(schema)].contains(&name)
-        && Query::parse(&with_filters(&[filter_by(name, ["/"])]), schema, now).is_ok()
+        && Query::parse(&with_filters(&[filter_by(name, [""])]), schema, now).is_ok()
 }
 
 fn has_one_plain_condition(filter: &v1::Filter) -> bool {

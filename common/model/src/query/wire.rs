@@ -18,7 +18,7 @@ use crate::data::web::canonical;
 use crate::query::corrections::Corrections;
 use crate::query::measures::ParsedMeasures;
 use crate::query::similar::did_you_mean;
-use crate::query::{ListStage, MINUTE_STEPS, StoredUrls, limits, minutes, steps};
+use crate::query::{DateField, ListStage, MINUTE_STEPS, StoredUrls, limits, minutes, steps};
 use filters::{filter_to_wire, parse_filters};
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -243,10 +243,13 @@ fn parse_order(name: &str, measures: &[QueryMeasure]) -> Result<usize, QueryErro
     })
 }
 
-/// Parses a field of a query, which may be the kind, or a dimension that the schema lacks.
+/// Parses a field of a query, which may be the kind, a derived date, or a dimension that the schema lacks.
 fn parse_any_field(name: &str, schema: &Schema, field: String) -> Result<Field, QueryError> {
     if name == KIND && !schema.has_name(KIND) {
         return Ok(Field::Dimension(KIND_FIELD.to_owned()));
+    }
+    if let Some(derived) = DateField::parse(name, schema) {
+        return Ok(Field::Date(derived));
     }
     match name.strip_prefix(MORE_PREFIX).filter(|sent_as| !sent_as.is_empty()) {
         // The name stays valid when its dimension joins the schema.

@@ -20,6 +20,7 @@ use crate::data::time::EventTime;
 use crate::data::web::canonical::{self, KeepParams};
 use crate::data::web::story::date::Publication;
 use crate::pages::{Fact, PageFacts};
+use crate::query::DateField;
 use crate::query::stories::goal::has_goal;
 use crate::query::stories::sites::has_site_rows;
 use crate::query::{MAX_LIMIT, Query};
@@ -489,7 +490,8 @@ impl<'a> Ages<'a> {
 /// Returns true for a filter that other stories would not pass.
 fn selects_pages(filter: &v1::Filter) -> bool {
     let field = filter.dimension.as_str();
-    field == "url" || field.starts_with("url.") || Fact::from_name(field).is_some()
+    let is_date = DateField::OF_PAGES.iter().any(|date| date.name() == field);
+    field == "url" || field.starts_with("url.") || Fact::from_name(field).is_some() || is_date
 }
 
 /// Chooses the pages of a sample from the answer to one of the [`Ages::candidate_queries`]; `None` if the answer is cut.

@@ -291,6 +291,7 @@ fn field(event: &TestEvent, field: &Field) -> String {
     match field {
         Field::Site => event.site.clone(),
         Field::Url => event.url.clone(),
+        Field::Date(_) => unreachable!("no query has a derived field"),
         Field::Dimension(name) => event.dimensions.get(name.as_str()).cloned().unwrap_or_default(),
     }
 }

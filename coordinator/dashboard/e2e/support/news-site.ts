@@ -47,6 +47,8 @@ function frontPage(): string {
 export class NewsSite {
   /** Number of requests that a click on the homepage has caused, by path. */
   readonly followed = new Map<string, number>();
+  /** HTML that a test has written, by path. */
+  readonly ownPages = new Map<string, string>();
   isStrictest = false;
   namesDashboard = true;
   openerPolicy = "unsafe-none";
@@ -111,7 +113,11 @@ export class NewsSite {
       "content-type": "text/html; charset=utf-8",
       "content-security-policy": this.isStrictest ? STRICTEST : POLICY,
     });
-    reply.end(headers.host === SITE ? this.page(path) : "<!doctype html><title>Another site</title>");
+    reply.end(
+      headers.host === SITE
+        ? (this.ownPages.get(path) ?? this.page(path))
+        : "<!doctype html><title>Another site</title>",
+    );
   }
 
   private page(path: string): string {

@@ -20,6 +20,7 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
   await dashboard.goto(`http://${demo.address(READY)}/?site=demo.example&view=links`);
   await expect(dashboard.getByTestId("link").nth(9)).toBeVisible();
   expect(await (await fetch(`http://${demo.address(READY)}/v1/goals?site=demo.example`)).text()).toContain("subscribe");
+  await expect(dashboard.getByTestId("running-tests")).toContainText("A whale");
   await expectAccessible(dashboard);
 
   const page = await openOverlay(dashboard);
@@ -39,6 +40,16 @@ test("the overlay shows the clicks of the demo's readers on the demo's homepage"
     await expect.poll(() => coveredTexts(page)).toEqual([]);
   }
   await expectAccessible(page);
+  const [story] = await Promise.all([
+    page.context().waitForEvent("page"),
+    page.locator(`${LABELS}[data-href$="old-harbour"]`).first().click(),
+  ]);
+  await expect(story.getByTestId("tested-headline").locator("td:first-of-type")).toHaveText([
+    /^[1-9]/,
+    /^[1-9]/,
+    /^[1-9]/,
+  ]);
+  await story.close();
   await lead.first().click();
   await expect(page.getByRole("heading", { level: 1 })).toContainText("A whale");
 

@@ -3,7 +3,7 @@
 import { own } from "../data/own";
 import type { Scope } from "../queries";
 import { TITLE } from "../queries/pages";
-import { isAdHoc, mainMeasure } from "../state/schema";
+import { STORY_AGE, isAdHoc, mainMeasure } from "../state/schema";
 import { inputOf, zoneTitle } from "../state/zone";
 import { type Entry, number, text } from "../answers/answer";
 import { measureTitle } from "../text/measures";
@@ -21,7 +21,13 @@ type Column = [heading: string, cell: (row: Entry) => string | number | null];
 
 const PUBLISHED = "url.published_at";
 /** Headings of a page's metadata, which follows its numbers. */
-const METADATA = { [PUBLISHED]: "Published", "url.author": "Authors", "url.section": "Section", "url.tag": "Tags" };
+const METADATA = {
+  [PUBLISHED]: "Published",
+  "url.author": "Authors",
+  "url.section": "Section",
+  "url.tag": "Tags",
+  "url.story_length": "Words",
+};
 const COMPARISONS: Record<string, string> = { usual: "usual", low: "usual from", high: "usual to" };
 /** Formulas of spreadsheets refer to headings, so files keep these when a screen changes its words. */
 export const FIXED_TITLES = { engaged_ms: "Time spent", time_per_view_ms: "Time per view" };
@@ -53,7 +59,7 @@ function columnOf(name: string, names: string[], scope: SheetScope): Column {
     if (range.granularity === "1d") return ["Day", (row) => text(row, name).slice(0, 10)];
     return [`Time (${zoneTitle()})`, (row) => text(row, name).slice(0, 16).replace("T", " ")];
   }
-  if (name === "url" || name === "site" || isAdHoc(name) || schema.dimensions.includes(name)) {
+  if (["url", "site", STORY_AGE].includes(name) || isAdHoc(name) || schema.dimensions.includes(name)) {
     return [
       audience === "bots" && name === "browser" ? "Bot" : dimensionTitle(name),
       (row) => valueName(name, text(row, name)),

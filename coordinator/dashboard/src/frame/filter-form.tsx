@@ -12,7 +12,9 @@ import { UNLISTED } from "../queries/panels";
 import { useScope } from "../queries/scope";
 import { OPERATORS, toggleFilter } from "../state/address";
 import { useLogNames } from "../parts/log-names";
-import { isAdHoc } from "../state/schema";
+import type { Range } from "../state/ranges";
+import { PUBLISHED_ON, STORY_AGE, STORY_LENGTH, isAdHoc, isDerived } from "../state/schema";
+import { dateOf } from "../state/zone";
 import { useAdHocDimensions } from "../state/sites";
 import { OTHER, dimensionTitle, typedUrl, valueName } from "../text/names";
 
@@ -41,13 +43,19 @@ export function FilterForm({
   const known = [...COMMON, ...schema.dimensions].filter(
     (name) => schema.dimensions.includes(name) && ![...UNLISTED, "loyalty"].includes(name),
   );
-  const dimensions = [...new Set([...(scope.isPage ? [] : ["url"]), ...known, ...adHoc])];
+  const ofStories = [
+    ...[PUBLISHED_ON, STORY_AGE].filter((name) => isDerived(schema, name)),
+    ...[STORY_LENGTH].filter((name) => schema.dimensions.includes(name)),
+  ];
+  const dimensions = [...new Set([...(scope.isPage ? [] : ["url"]), ...known, ...ofStories, ...adHoc])];
   const [dimension, setDimension] = useState(dimensions[0] ?? "url");
   const [offered, loadLogs] = useLogNames(scope, dimensions, dimension);
   const [operator, setOperator] = useState("");
   const [suggested, setSuggested] = useState<ReadonlyMap<string, string[]>>(new Map());
   const values = suggested.get(dimension) ?? [];
+  const isDate = dimension === PUBLISHED_ON && isDerived(schema, dimension);
   useEffect(() => {
+    if (isDate) return;
     const list = {
       ...countQuery({ ...scope, where: {} }),
       groupBy: [dimension],
@@ -67,7 +75,9 @@ export function FilterForm({
   }, [dimension]);
   function submit(event: SubmitEvent) {
     event.preventDefault();
-    const typed = String(new FormData(event.currentTarget as HTMLFormElement).get("value")).trim();
+    // The two dates of a range can be in any order.
+    const fields = new FormData(event.currentTarget as HTMLFormElement).getAll("value");
+    const typed = [...new Set(fields.map(String))].sort().join("..").trim();
     // People type "Germany" for the value `DE`.
     const named =
       values.find((value) => value === typed) ??
@@ -86,7 +96,10 @@ export function FilterForm({
         label="Filter by"
         options={offered.map((name) => [name, dimensionTitle(name)])}
         value={dimension}
-        onChoose={setDimension}
+        onChoose={(name) => {
+          setDimension(name);
+          if (name === PUBLISHED_ON) setOperator("");
+        }}
         onOpen={() => {
           loadAdHoc();
           loadLogs();
@@ -95,20 +108,24 @@ export function FilterForm({
       <Select
         id="filter-operator"
         label="Condition"
-        options={Object.entries(OPERATORS)}
+        options={Object.entries(OPERATORS).filter(([sign]) => !isDate || sign !== "*")}
         value={operator}
         onChoose={setOperator}
       />
-      <input
-        class="field"
-        name="value"
-        aria-label="Value"
-        required
-        pattern=".*\S.*"
-        autocomplete="off"
-        list="filter-values"
-        placeholder={operator === "*" ? "Text" : "Value"}
-      />
+      {isDate ? (
+        <DateFields range={scope.range} />
+      ) : (
+        <input
+          class="field"
+          name="value"
+          aria-label="Value"
+          required
+          pattern=".*\S.*"
+          autocomplete="off"
+          list="filter-values"
+          placeholder={operator === "*" ? "Text" : "Value"}
+        />
+      )}
       <datalist id="filter-values">
         {operator !== "*" && values.map((value) => <option key={value} value={valueName(dimension, value)} />)}
       </datalist>
@@ -116,5 +133,27 @@ export function FilterForm({
         Apply
       </button>
     </form>
+  );
+}
+
+/** First and last day of a publication. They start as those of the time range on the screen. */
+function DateFields({ range: { start, end, seconds } }: { range: Range }) {
+  const now = Date.now() / 1_000;
+  const days = { "First day": start ?? now - seconds, "Last day": end === undefined ? now : end - 1 };
+  return (
+    <>
+      {Object.entries(days).map(([label, time]) => (
+        <input
+          key={label}
+          class="field"
+          type="date"
+          name="value"
+          aria-label={label}
+          required
+          max="9999-12-31"
+          defaultValue={dateOf(time)}
+        />
+      ))}
+    </>
   );
 }

@@ -1,5 +1,6 @@
 // Table of the views: their titles, and the parts of the frame that apply to each.
 
+import { PUBLISHED_ON, STORY_AGE } from "../state/schema";
 import type { Address, Filters, ViewName } from "../state/address";
 import { onlyFilters, readerFilters } from "../state/readers";
 import type { LinkScope } from "../state/shared-link";
@@ -54,6 +55,8 @@ export const SHORTCUTS: [key: string, target: Partial<Address>, help: string][] 
 /** Returns the filters that apply to the view. */
 export function applicableFilters({ view, where }: Address): Filters {
   if (VIEW_TRAITS[view].ignoresFilters) return {};
+  // Single events have no derived fields.
+  if (view === "events") return onlyFilters(where, (dimension) => ![STORY_AGE, PUBLISHED_ON].includes(dimension));
   return view === "links"
     ? readerFilters(where)
     : onlyFilters(where, (dimension) => view !== "url" || dimension !== "url");

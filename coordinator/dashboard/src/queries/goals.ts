@@ -17,7 +17,7 @@ export const RATE = "goal.conversion_rate";
 export const REVENUE = "goal.revenue";
 
 /** Filters that select the credited pages, and not the page of the conversion. */
-const OF_STORY = ["url", "title", "author", "section", "tag"];
+const OF_STORY = ["url", "title", "author", "section", "tag", "story_length", "story_age", "published_on"];
 /** Filters that describe the link to one page. At a conversion, that link is from the checkout. */
 const OF_LINK = [
   "channel",

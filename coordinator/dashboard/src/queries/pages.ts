@@ -8,7 +8,7 @@ import { hasSeveral } from "../state/groups";
 
 export const TITLE = "url.title";
 export const BYLINE = ["title", "author", "section", "published_at"];
-export const METADATA = [...BYLINE, "tag"];
+export const METADATA = [...BYLINE, "tag", "story_length"];
 
 export interface Page {
   /** Empty for the site of the address. */

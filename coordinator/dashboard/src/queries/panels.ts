@@ -3,7 +3,16 @@
 // Each dimension of the schema has a place. An `UNLISTED` dimension has one only if the address names it.
 
 import { READER_DIMENSIONS } from "../state/readers";
-import { ACCESS_LOG, READER_COHORT, SITE_SEARCH, type Schema, isAdHoc, isConversion } from "../state/schema";
+import {
+  ACCESS_LOG,
+  READER_COHORT,
+  SITE_SEARCH,
+  STORY_LENGTH,
+  type Schema,
+  VISIT_HEADLINE,
+  isAdHoc,
+  isConversion,
+} from "../state/schema";
 import type { Scope } from "./index";
 import { hasSeveral } from "../state/groups";
 
@@ -51,6 +60,8 @@ export const UNLISTED = [
   ACCESS_LOG,
   READER_COHORT,
   SITE_SEARCH,
+  STORY_LENGTH,
+  VISIT_HEADLINE,
 ];
 export const VISIT_PAGES = ["visit_entry", "visit_story", "recent_story"];
 /**

@@ -37,12 +37,28 @@ export const MONTHLY_READERS = "monthly_readers";
 export const READER_COHORT = "reader_cohort";
 /** Dimension with the words that a reader has typed into the site's own search. */
 export const SITE_SEARCH = "site_search";
+/** Dimension with the tested headline that has led to a story, like "7.B Ferry stops in March". */
+export const VISIT_HEADLINE = "visit_headline";
+export const STORY_LENGTH = "story_length";
+/** Fields that the cluster derives from `published_at`. */
+export const STORY_AGE = "story_age";
+export const PUBLISHED_ON = "published_on";
 
 /** Sum of all amounts. A cell has no number if its amounts have several currencies. */
 export const REVENUE_CENTS = "revenue_cents";
 
+/** Kinds of a headline test: a link was seen, was clicked, and has led to reading. */
+export const HEADLINE_KINDS = ["headline_seen", "headline_click", "headline_read"];
 /** Kinds that the tracker, edges and logs send by themselves. */
-export const AUTOMATIC_KINDS = ["view", "engage", "link_click", "http_request", "visit_continued", "view_continued"];
+export const AUTOMATIC_KINDS = [
+  "view",
+  "engage",
+  "link_click",
+  "http_request",
+  "visit_continued",
+  "view_continued",
+  ...HEADLINE_KINDS,
+];
 
 /** Returns true for the kind of an import's events. Each import has its own. */
 export function isImportKind(kind: string): boolean {
@@ -84,6 +100,11 @@ export function offeredMeasuresOf(schema: Schema): string[] {
 /** Returns the dimensions of the Authors view that the schema has. */
 export function desksOf({ dimensions }: Schema): string[] {
   return ["author", "section", "tag"].filter((name) => dimensions.includes(name));
+}
+
+/** Returns true if the cluster derives this field. A schema may give its name another meaning. */
+export function isDerived({ dimensions, measures }: Schema, field: string): boolean {
+  return dimensions.includes("published_at") && !dimensions.includes(field) && !measures.has(field);
 }
 
 /** Returns the measure that is shown first: views, or else the first count. */

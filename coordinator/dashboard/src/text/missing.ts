@@ -20,6 +20,8 @@ export const MISSING: Record<string, string> = {
   section: "No sections yet. The tracker finds them in pages that name their section for search engines.",
   author: "No authors yet. The tracker finds them in pages that name their authors for search engines.",
   tag: "No tags yet. The tracker finds them in pages that name their keywords for search engines.",
+  story_age: "No stories yet. The tracker finds them by their time of publication.",
+  story_length: "No lengths yet. The tracker counts the words of pages that have a time of publication.",
   title: "No headlines yet. The tracker sends the title of each page; access logs have none.",
   reader:
     "Your pages do not say who is a subscriber. Your developer can add that: see the page about readers in the manual.",

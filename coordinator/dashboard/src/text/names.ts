@@ -20,6 +20,10 @@ const TITLES: Record<string, [one: string, many: string]> = {
   author: ["Author", "Authors"],
   tag: ["Tag", "Tags"],
   published_at: ["Published", "Times of publication"],
+  published_on: ["Published", "Days of publication"],
+  story_age: ["Age of the story", "Ages"],
+  story_length: ["Length in words", "Lengths"],
+  visit_headline: ["Tested headline", "Tested headlines"],
   previous_url: ["Previous page", "Previous pages"],
   link_place: ["Place of the link", "Places of links"],
   link_url: ["Link", "Links"],
@@ -53,6 +57,7 @@ const TITLES: Record<string, [one: string, many: string]> = {
 /** Names of values that differ from the value with a capital letter. */
 const VALUES: Record<string, Record<string, string>> = {
   channel: { ai: "AI assistants", sms: "SMS", link: "Other websites", internal: "This site", push: "Push messages" },
+  story_age: { first_week: "Days 2 to 7", first_month: "Days 8 to 30" },
   device: { bot: "Bots", tv: "TV", desktop: "Computer", mobile: "Phone" },
   request: {
     page: "Pages",
@@ -69,7 +74,7 @@ const VALUES: Record<string, Record<string, string>> = {
   },
 };
 /** Dimensions whose values are words, and not names. */
-const WORDS = new Set(["channel", "device", "request", "visitor_type", "reader", "loyalty"]);
+const WORDS = new Set(["channel", "device", "request", "visitor_type", "reader", "loyalty", "story_age"]);
 
 const NO_TAG = "None, or not recorded";
 /** Names of a missing value. */
@@ -82,6 +87,8 @@ const EMPTY: Record<string, string> = {
   author: "No author",
   tag: "No tag",
   published_at: "No date",
+  published_on: "No date",
+  story_age: "No date",
   previous_url: "None on this site",
   visit_source: "Direct or unknown",
   visit_channel: "Not recorded",
@@ -124,6 +131,7 @@ export function valueName(dimension: string, value: string): string {
     const published = publicationOf(value);
     return published === undefined ? value : (publicationDay(value) ?? dateAndTime(published));
   }
+  if (dimension === "published_on") return value.replace("..", " to ");
   if (dimension === "visit_channel") return valueName("channel", value);
   if (!WORDS.has(dimension)) return placeName(dimension, value) ?? value;
   return own(VALUES[dimension], value) ?? inWords(value);

@@ -165,6 +165,7 @@ async fn list(
             Some(Content::Site(_)) => exists && includes(&viewed, only_site(record)),
             Some(Content::Removal(_)) => includes(&viewed, only_site(record)),
             Some(Content::Correction(_) | Content::Import(_)) => exists && concerns_site(&record.sites),
+            Some(Content::HeadlineTest(_)) => false,
             Some(Content::View(_)) if !record.sites.iter().all(|site| includes(&viewed, site)) => false,
             Some(Content::Person(_)) if site.is_some() && includes(&owned, ALL_SITES) => true,
             _ => owns_site && concerns_site(&record.sites),

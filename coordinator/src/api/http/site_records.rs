@@ -1,8 +1,9 @@
-//! `GET`, `POST` and `DELETE` for the notes, goals, saved views and shared links of a site.
+//! `GET`, `POST` and `DELETE` for the notes, goals, saved views, shared links and headline tests of a site.
 //!
 //! Each reply has all records of its kind and site. A saved view and a link can belong to a list of sites.
 
 mod goals;
+mod headline_tests;
 mod notes;
 mod saved_views;
 mod shared_links;
@@ -85,10 +86,12 @@ pub(super) fn routes() -> Routes<Arc<AppState>> {
     let goals = ["List the goals of a site", "Add a goal, or change it", "Delete a goal"];
     let views = ["List the saved views of a site", "Save a view", "Delete a saved view"];
     let links = ["List the shared links of a site", "Make a shared link", "Revoke a shared link"];
+    let tests = ["List the headline tests of a site", "Start a headline test", "End a headline test"];
     declare::<notes::NewNote>("/v1/notes", "dashboard.md#notes", notes)
         .merge(declare::<goals::NewGoal>("/v1/goals", "goals.md#over-http", goals))
         .merge(declare::<saved_views::NewView>("/v1/saved-views", "sharing.md#over-http", views))
         .merge(declare::<shared_links::NewLink>("/v1/shared-links", "sharing.md#over-http", links))
+        .merge(declare::<headline_tests::NewTest>("/v1/headline-tests", "headlines.md#over-http", tests))
 }
 
 fn declare<R: NewRecord>(

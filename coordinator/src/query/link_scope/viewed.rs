@@ -10,6 +10,7 @@ use tidemark_model::data::schema::{PREVIOUS_URL, Schema};
 use tidemark_model::data::time::EventTime;
 use tidemark_model::data::web::enrich::{ERROR, PREFETCH, PREVIEW};
 use tidemark_model::data::web::visits::VISIT_MS;
+use tidemark_model::headlines;
 use tidemark_model::query::derived::DerivedQuery;
 use tidemark_model::query::stories::counts::PageCount;
 use tidemark_model::query::stories::fields::FactField;
@@ -54,7 +55,9 @@ fn needed_kinds<'a>(query: &v1::Query, schema: &'a Schema) -> BTreeSet<&'a str> 
         match schema.measure(split_statistic(name).0).and_then(|measure| measure.event_kind.as_deref()) {
             Some(counted) => kinds.extend(counted.split('|')),
             // Each event of a visit has the time since the previous one.
-            None if name == VISIT_MS => kinds.extend(["engage", "link_click", "share"]),
+            None if name == VISIT_MS => {
+                kinds.extend(["engage", "link_click", "share"].into_iter().chain(headlines::KINDS))
+            }
             None if PageCount::parse(name).is_some() => {}
             None => kinds.extend(["engage"]),
         }

@@ -38,6 +38,8 @@ const DIMENSIONS: &[(&str, &str)] = &[
     ("access_log", "name of the imported log that the event comes from"),
     ("reader_cohort", "week and channel of the first visit, at a reader's first view of each week"),
     ("site_search", "words typed into the site's own search, if its owner has named the parameter"),
+    ("story_length", "words of the story: 0-299, 300-599, 600-1199 or 1200+"),
+    ("visit_headline", "tested headline that led to the visit's last story"),
     ("visit_entry", "first page of the visit, at all its events; empty if the visit is not known"),
     ("visit_story", "last story viewed in the visit before the event: the story that won a conversion"),
     ("recent_story", "last story viewed in the 30 days before the event; only with data-storage"),
@@ -103,7 +105,8 @@ const PAGE_MEASURES: &[(&str, &str)] = &[
 
 const PAGES_NOTE: &str = "\
 PAGES: pageFacts describe the page that a field names. Group by url and url.title for headlines. A conversion happens on a page like \
-/thanks, so its author is visit_story.author, and its source visit_source.";
+/thanks, so its author is visit_story.author, and its source visit_source. Two more fields work like dimensions: story_age (first_day, \
+first_week, first_month, older) and published_on, whose filter takes ranges like 2026-03-01..2026-03-31.";
 
 const NOTE: &str = "\
 COMPLETE: these are all names of the cluster. A site that does not send a dimension has an empty text there, and one that does not send \

@@ -10,8 +10,8 @@ use tidemark_model::data::events::event::OTHER_REQUEST;
 use tidemark_model::data::schema::{DEPTH_MARKS, LINK_URL, PREVIOUS_URL};
 use tidemark_model::data::web::visitor::DAILY_VIEW;
 use tidemark_model::data::web::visits::{
-    RECENT_STORY, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_MS, VISIT_START, VISIT_STORY,
-    VISIT_VIEW,
+    RECENT_STORY, VIEW_CONTINUED, VISIT_CONTINUED, VISIT_ENTRY, VISIT_HEADLINE, VISIT_MS, VISIT_START,
+    VISIT_STORY, VISIT_VIEW,
 };
 use tidemark_proto::v1::{self, event::DimensionsEntry};
 
@@ -47,6 +47,8 @@ impl Newspaper {
                 }
                 event
             }
+            // Unlike an edge, the generator leaves a read at its own time, so that its hits ascend.
+            Action::Headline { step, kind } => self.page_event(kind, hit, step),
             Action::Share(step) => self.page_event("share", hit, step),
             Action::NewsletterSignup(step) => self.page_event(NEWSLETTER_SIGNUP, hit, step),
             Action::Subscribe { step, revenue_cents } => {
@@ -134,13 +136,19 @@ impl Newspaper {
         dimensions.extend([page.title.clone(), dimension("request", "page"), dimension("status", "2xx")]);
         dimensions.extend(page.section.clone());
         if let Some(byline) = &page.byline {
-            dimensions.extend([byline.authors.clone(), byline.tags.clone(), byline.published_at.clone()]);
+            dimensions.extend([
+                byline.authors.clone(),
+                byline.tags.clone(),
+                byline.published_at.clone(),
+                byline.length.clone(),
+            ]);
         }
         dimensions.extend(
             step.previous_page.as_ref().map(|previous| dimension(PREVIOUS_URL, previous.url.clone())),
         );
         dimensions.push(dimension(VISIT_ENTRY, step.entry_url.clone()));
         dimensions.extend(step.story_url.clone().map(|url| dimension(VISIT_STORY, url)));
+        dimensions.extend(step.headline.clone().map(|label| dimension(VISIT_HEADLINE, label)));
         // Made-up readers have no memory of earlier visits.
         dimensions.extend(step.story_url.clone().map(|url| dimension(RECENT_STORY, url)));
         dimensions.extend_from_slice(&self.visit_origins[usize::from(first_link)]);

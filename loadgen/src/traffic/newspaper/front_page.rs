@@ -15,7 +15,7 @@ use tidemark_model::data::events::list;
 use tidemark_model::data::time::EventTime;
 
 /// Age of the edition at the present. The dashboard's last 20 minutes then have one order, and the hour before them has another.
-const EDITION_AGE_MS: i64 = 22 * 60_000;
+pub(super) const EDITION_AGE_MS: i64 = 22 * 60_000;
 /// Ages at which a viral story leads the page.
 const VIRAL_LEAD_MS: Range<i64> = HOUR_MS..9 * HOUR_MS;
 const LEAD_ATTENTION: f64 = 28.0;
@@ -76,6 +76,10 @@ impl Edition {
         for (&attention, page) in attention.iter().zip(pages) {
             self.links.push(Link { area, attention, page: Arc::clone(page) });
         }
+    }
+
+    pub(super) fn has_link(&self, url: &str) -> bool {
+        self.links.iter().any(|link| link.page.url == url)
     }
 
     /// Draws a link. Returns its place, from 1, and its target.

@@ -7,6 +7,7 @@
 
 mod events;
 mod front_page;
+mod headline_test;
 mod page;
 pub(super) mod profile;
 pub(super) mod readers;
@@ -16,6 +17,7 @@ mod visit;
 
 pub use events::{NEWSLETTER_SIGNUP, SUBSCRIBE};
 pub use front_page::{Area, FrontPage, Teaser};
+pub use headline_test::HeadlineTest;
 
 use super::audience::Audience;
 use super::random::{Random, by_weight, hash, stream};
@@ -41,6 +43,7 @@ pub struct Newspaper {
     random: Random,
     rhythm: Rhythm,
     stories: Stories,
+    headline_test: HeadlineTest,
     audience: Audience,
     visit_origins: [Vec<v1::event::DimensionsEntry>; LINKS.len()],
     /// Day of the first hits, in days since 1970.
@@ -85,6 +88,11 @@ pub(super) enum Action {
         step: VisitStep,
         link: usize,
     },
+    /// Event of a headline test, of one of its [kinds](tidemark_model::headlines::KINDS).
+    Headline {
+        step: VisitStep,
+        kind: &'static str,
+    },
     /// The reader follows a dead link of the page.
     DeadLink {
         person: Person,
@@ -104,6 +112,8 @@ pub(super) struct VisitStep {
     entry_url: Bytes,
     /// Last story that was viewed before the hit.
     story_url: Option<Bytes>,
+    /// Label of the tested headline that has led to the last story.
+    headline: Option<Bytes>,
 }
 
 impl Newspaper {
@@ -121,6 +131,7 @@ impl Newspaper {
             bots_per_second: views_per_second * BOTS_PER_VIEW,
             decisions: Decisions::default(),
             stories: Stories::new(seed, now_ms),
+            headline_test: HeadlineTest::new(seed, now),
             audience: Audience::new(seed, audience_profile(site, visits_per_second * 86_400.0)),
             visit_origins: LINKS.map(|(_, referrer, query, _)| visit_origin(referrer, query, site)),
             first_date: Timezone::default().date(from),

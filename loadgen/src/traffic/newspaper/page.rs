@@ -7,6 +7,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use rand::RngExt as _;
 use tidemark_model::data::events::list::ListDimension;
+use tidemark_model::data::web::story::length::{self, STORY_LENGTH};
 use tidemark_proto::v1::event::DimensionsEntry;
 
 pub(in crate::traffic) struct Page {
@@ -26,6 +27,18 @@ pub(super) struct Byline {
     pub(super) authors: DimensionsEntry,
     pub(super) tags: DimensionsEntry,
     pub(super) published_at: DimensionsEntry,
+    pub(super) length: DimensionsEntry,
+}
+
+impl Byline {
+    fn new(authors: Vec<&str>, tags: &str, published: Timestamp, words: u64) -> Self {
+        Self {
+            authors: dimension("author", ListDimension::Author.join(authors)),
+            tags: dimension("tag", ListDimension::Tag.join(tags.split(','))),
+            published_at: dimension("published_at", published.strftime("%Y-%m-%dT%H:%M:00Z").to_string()),
+            length: dimension(STORY_LENGTH, length::band(words)),
+        }
+    }
 }
 
 impl Page {
@@ -40,6 +53,13 @@ impl Page {
             appeal: 0.0,
             is_in_depth: false,
         }
+    }
+
+    /// Returns a page that readers find at any time. With a time of publication, it is an old story.
+    pub(super) fn guide(url: &str, title: &str, published_ms: Option<i64>) -> Self {
+        let published = published_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+        let byline = published.map(|time| Byline::new(vec![AUTHORS[0]], "History", time, 1_400));
+        Self { byline, ..Self::plain(url, title, Some("Guides")) }
     }
 
     pub(super) fn story(headline: &Headline<'_>, published_ms: i64, random: &mut Random) -> Self {
@@ -62,14 +82,13 @@ impl Page {
         let published = Timestamp::from_millisecond(published_ms).unwrap_or_default();
         let url =
             format!("/{}/{}/{}", slug(section.name), published.strftime("%Y/%m/%d"), slug(headline.title));
+        let median_bytes: f64 = random.random_range(35_000.0..160_000.0);
+        // A story that holds its readers longer has more words.
+        let words = median_bytes * engaged_ms / 7_000_000.0;
         Self {
-            median_bytes: random.random_range(35_000.0..160_000.0),
+            median_bytes,
             median_engaged_ms: engaged_ms * random.random_range(0.85..1.15),
-            byline: Some(Byline {
-                authors: dimension("author", ListDimension::Author.join(authors)),
-                tags: dimension("tag", ListDimension::Tag.join(headline.tags.split(','))),
-                published_at: dimension("published_at", published.strftime("%Y-%m-%dT%H:%M:00Z").to_string()),
-            }),
+            byline: Some(Byline::new(authors, headline.tags, published, words as u64)),
             appeal,
             is_in_depth: section.is_in_depth,
             ..Self::plain(&url, headline.title, Some(section.name))

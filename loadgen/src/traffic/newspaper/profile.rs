@@ -248,13 +248,13 @@ pub(super) const AUTHORS: [&str; 9] = [
     "Isla Fraser",
 ];
 
-/// Pages that readers find at any time: address, title and weight.
-pub(super) const LASTING: [(&str, &str, f64); 5] = [
-    ("/weather/", "Weather", 1.6),
-    ("/tides/", "Tide times", 0.9),
-    ("/traffic/", "Traffic and ferries", 0.7),
-    ("/events/", "What's on", 0.6),
-    ("/recipes/fish-pie/", "Fish pie like grandmother's", 0.5),
+/// Pages that readers find at any time: address, title, weight, and for an old story its time of publication.
+pub(super) const LASTING: [(&str, &str, f64, Option<i64>); 5] = [
+    ("/weather/", "Weather", 1.6, None),
+    ("/tides/", "Tide times", 0.9, Some(1_620_378_000_000)),
+    ("/traffic/", "Traffic and ferries", 0.7, None),
+    ("/events/", "What's on", 0.6, None),
+    ("/recipes/fish-pie/", "Fish pie like grandmother's", 0.5, Some(1_573_812_000_000)),
 ];
 
 /// Pages of a purchase: address, title, and the fraction of readers who go on to the next one.

@@ -92,7 +92,8 @@ impl Stories {
             sections: SECTIONS.each_ref().map(|section| {
                 Arc::new(Page::plain(&format!("/{}/", slug(section.name)), section.name, Some(section.name)))
             }),
-            lasting: LASTING.map(|(url, title, _)| Arc::new(Page::plain(url, title, Some("Guides")))),
+            lasting: LASTING
+                .map(|(url, title, _, published_ms)| Arc::new(Page::guide(url, title, published_ms))),
             checkout: CHECKOUT.map(|(url, title, _)| Arc::new(Page::plain(url, title, None))),
             viral,
             recent: Vec::new(),

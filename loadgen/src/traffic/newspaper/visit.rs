@@ -1,5 +1,6 @@
 //! Course of a visit: its first page, the pages that follow, and a purchase.
 
+use super::headline_test::{HeadlineTest, ShownHeadline};
 use super::page::Page;
 use super::profile::{
     CHECKOUT, DEAD_LINKS, LINKS, MONTHLY_CENTS, OUTWARD_LINKS, READINESS, SHARES, SURGE_LINK, VIRAL_LINKS,
@@ -9,11 +10,14 @@ use super::readers::Person;
 use super::rhythm::surge_ms;
 use super::{Action, Newspaper, VisitStep};
 use crate::traffic::audience::Attribute;
-use crate::traffic::random::{EvenChance, by_weight, vary};
+use crate::traffic::random::{EvenChance, by_weight, stream, vary};
 use rand::RngExt as _;
 use std::sync::Arc;
+use tidemark_model::headlines;
 
 const MAX_PAGES: usize = 30;
+/// Engaged time after which the click on a tested headline has led to reading.
+const READING_MS: i64 = 15_000;
 // Probabilities of opening another page.
 const FRONT_READS_ON: f64 = 0.68;
 const REGULAR_READS_ON: f64 = 0.55;
@@ -51,15 +55,27 @@ struct FollowedLink {
 impl Newspaper {
     /// Adds the hits of a visit.
     pub(super) fn visit(&mut self, mut time_ms: i64, person: Person, mut page: Arc<Page>) {
-        let mut step =
-            VisitStep { person, previous_page: None, entry_url: page.url.clone(), story_url: None };
+        let mut step = VisitStep {
+            person,
+            previous_page: None,
+            entry_url: page.url.clone(),
+            story_url: None,
+            headline: None,
+        };
         let mut pause_ms = 0;
+        let mut has_seen_test = false;
+        let mut clicked: Option<ShownHeadline> = None;
         for earlier_pages in 0..MAX_PAGES {
             let link = self.follow_link(time_ms, &page, &person, earlier_pages);
+            let arrived_by = clicked.take();
+            if page.byline.is_some() {
+                step.headline = arrived_by.as_ref().map(|headline| headline.label.clone());
+            }
             let random = &mut self.random;
             let load_ms = self.audience.load_ms(random, &person.reader);
             let median_ms = page.median_engaged_ms * self.rhythm.mood(time_ms).reading_time;
             let patience = if person.is_regular() { 1.5 } else { 1.0 };
+            let patience = patience * arrived_by.as_ref().map_or(1.0, |headline| headline.reading_time);
             let engaged_ms = (median_ms * patience * vary(random, 0.6)).clamp(400.0, 900_000.0) as i64;
             let bytes = (page.median_bytes * random.random_range(0.9..1.1)) as i64;
             // The tracker reports the time on the last page as well.
@@ -73,6 +89,17 @@ impl Newspaper {
             if page.byline.is_some() {
                 step.story_url = Some(page.url.clone());
             }
+            if arrived_by.is_some() && engaged_ms >= READING_MS {
+                self.add(
+                    time_ms + READING_MS,
+                    &page,
+                    Action::Headline { step: step.clone(), kind: headlines::READ },
+                );
+            }
+            if !has_seen_test && self.shows_test(time_ms, &page) {
+                has_seen_test = true;
+                clicked = self.see_headline(time_ms, engaged_ms, &page, &step, link.as_ref());
+            }
             if let Some(action) = self.act(&page, &step) {
                 self.add(time_ms + engaged_ms, &page, action);
             }
@@ -85,6 +112,32 @@ impl Newspaper {
             self.add(time_ms, &page, Action::ReadOn(view));
             step.previous_page = Some(std::mem::replace(&mut page, target));
         }
+    }
+
+    fn shows_test(&self, time_ms: i64, page: &Page) -> bool {
+        let HeadlineTest { test, started } = &self.headline_test;
+        time_ms >= started.as_unix_ms()
+            && page.url == self.stories.front.url
+            && self.stories.edition.has_link(&test.url)
+    }
+
+    /// Adds the events of a reader who sees a tested headline on the front page. Returns it if the reader clicks it.
+    fn see_headline(
+        &mut self,
+        time_ms: i64,
+        engaged_ms: i64,
+        front: &Arc<Page>,
+        step: &VisitStep,
+        link: Option<&FollowedLink>,
+    ) -> Option<ShownHeadline> {
+        let clicks = link.is_some_and(|link| link.target.url == self.headline_test.test.url);
+        let headline = self.headline_test.draw(stream(self.seed, "headlines", self.created).random(), clicks);
+        let step = VisitStep { headline: Some(headline.label.clone()), ..step.clone() };
+        self.add(time_ms, front, Action::Headline { step: step.clone(), kind: headlines::SEEN });
+        if clicks {
+            self.add(time_ms + engaged_ms, front, Action::Headline { step, kind: headlines::CLICK });
+        }
+        clicks.then_some(headline)
     }
 
     /// Draws the first page. A viral story replaces the reader's link with one of its own.
@@ -168,13 +221,13 @@ impl Newspaper {
                 if self.decisions.pays_for_year.decide(YEARLY_SHARE) { YEARLY_CENTS } else { MONTHLY_CENTS };
             return Some(Action::Subscribe { step: step.clone(), revenue_cents });
         }
-        if page.byline.is_none() {
-            let (_, url) = DEAD_LINKS.into_iter().find(|(linking_url, _)| page.url == *linking_url)?;
+        if let Some((_, url)) = DEAD_LINKS.into_iter().find(|(linking_url, _)| page.url == *linking_url) {
             return self
                 .random
                 .random_bool(DEAD_CLICKS)
                 .then_some(Action::DeadLink { person: step.person, url });
         }
+        page.byline.as_ref()?;
         if self.random.random_bool(SHARES) {
             return Some(Action::Share(step.clone()));
         }

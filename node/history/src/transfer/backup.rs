@@ -278,7 +278,8 @@ impl Backups {
         });
         run_all(copies).await?;
         date_rules(target, &objects).await?;
-        let suspending = || settings::change(&target.store, target.settings.seed, suspend);
+        let suspending =
+            || settings::change(&target.store, target.settings.seed, |version| suspend(version, now));
         retry(&target.policy(settings::FOLDER), pending(), suspending).await?;
         let everyone = SignOut::for_everyone(now);
         retry(&target.policy(sign_outs::FOLDER), pending(), || sign_outs::write(&target.store, &everyone))

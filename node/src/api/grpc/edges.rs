@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tidemark_model::data::web::canonical::MAX_SITE_BYTES;
 use tidemark_model::data::web::visitor::edge_id;
+use tidemark_model::owner::headline_tests;
 use tidemark_proto::v1::edges_client::EdgesClient;
 use tidemark_proto::{MAX_MEMBER_MESSAGE_BYTES, v1};
 use tidemark_server::access::token::{Scope, TokenId};
@@ -117,8 +118,9 @@ impl v1::edges_server::Edges for EdgeService {
         let caller = Caller::of(request.extensions());
         let known = self.node.settings.known().filter(|known| known.is_confirmed());
         let known = known.ok_or_else(|| Status::unavailable("the store does not answer"))?;
-        let sites = known.settings.edge_sites(|site| caller.may(Scope::Ingest, site).is_ok());
-        Ok(Response::new(v1::EdgeSitesReply { sites }))
+        let is_permitted = |site: &str| caller.may(Scope::Ingest, site).is_ok();
+        let stories = headline_tests::shown(&known.settings, self.node.clock.now(), is_permitted);
+        Ok(Response::new(v1::EdgeSitesReply { sites: known.settings.edge_sites(is_permitted), stories }))
     }
 
     async fn exchange_logs(

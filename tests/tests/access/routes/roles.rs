@@ -12,12 +12,12 @@ const TABLE: [(&str, &str); 9] = [
     (
         "viewer editor owner root view query admin",
         "GET /v1/query, POST /v1/query, POST /v1/screen, GET /v1/watch, GET /v1/describe, GET /v1/dimensions, GET /v1/receipts, GET /v1/notes, \
-         GET /v1/goals, GET /v1/saved-views, GET /v1/shared-links, GET /v1/alerts, POST /v1/compare, GET /v1/settings",
+         GET /v1/goals, GET /v1/saved-views, GET /v1/shared-links, GET /v1/headline-tests, GET /v1/alerts, POST /v1/compare, GET /v1/settings",
     ),
     (
         "editor owner root query admin",
         "POST /v1/notes, DELETE /v1/notes, POST /v1/goals, DELETE /v1/goals, POST /v1/saved-views, DELETE /v1/saved-views, \
-         POST /v1/shared-links, DELETE /v1/shared-links",
+         POST /v1/shared-links, DELETE /v1/shared-links, POST /v1/headline-tests, DELETE /v1/headline-tests",
     ),
     (
         "owner root admin",

@@ -8,7 +8,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::{Html, IntoResponse};
 use htmlize::{escape_attribute, escape_text};
 use tidemark_coordinator::{CoordinatorApi, Extension, ExtensionError};
-use tidemark_loadgen::traffic::newspaper::{Area, FrontPage, Teaser};
+use tidemark_loadgen::traffic::newspaper::{Area, FrontPage, HeadlineTest, Teaser};
 use tidemark_model::data::time::EventTime;
 use tidemark_server::access::Requirement::Open;
 use tidemark_server::routes::{Content, Route, Routes};
@@ -31,7 +31,10 @@ pub(super) struct Website {
 }
 
 impl Extension for Website {
-    fn start(&self, api: &CoordinatorApi, _: &CancellationToken) -> Result<Routes, ExtensionError> {
+    fn start(&self, api: &CoordinatorApi, shutdown: &CancellationToken) -> Result<Routes, ExtensionError> {
+        let registering =
+            super::headline_test::register(api.clone(), HeadlineTest::new(self.seed, self.started));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(registering));
         let script = Route::get("/demo/overlay.js", Open, "The overlay for editors")
             .reply(200, &[Content::Media(SCRIPT)]);
         Ok(Routes::default()

@@ -330,8 +330,8 @@ mod tests {
         let free = (MAX_DIMENSIONS - dimensions.len(), MAX_MEASURES - measures.len());
         assert!(add(free.0, free.1).unwrap().missing_defaults().is_empty());
         let last = [dimensions.pop().unwrap(), measures.pop().unwrap().name];
-        // The last three dimensions are optional.
-        assert_eq!(add(free.0 + 4, free.1 + 1).unwrap().missing_defaults(), ["depth_marks"]);
+        // The last five dimensions are optional.
+        assert_eq!(add(free.0 + 6, free.1 + 1).unwrap().missing_defaults(), ["depth_marks"]);
         assert_eq!(defaults().displaced(&add(free.0 + 1, free.1 + 1).unwrap()), last);
         assert!(add(24, 0).unwrap().missing_defaults().is_empty());
         assert!(add(MAX_DIMENSIONS, MAX_MEASURES).is_ok());

@@ -5,6 +5,7 @@
 pub mod checkout;
 pub mod date;
 pub mod headline;
+pub mod length;
 pub mod names;
 pub mod text;
 

@@ -89,6 +89,8 @@ pub const VISIT_TAGS: [&str; 3] = [VISIT_MEDIUM, VISIT_CONTENT, VISIT_TERM];
 pub const VISIT_ENTRY: &str = "visit_entry";
 /// Dimension with the URL of the last story that was viewed in the visit before the event.
 pub const VISIT_STORY: &str = "visit_story";
+/// Dimension with the [tested headline](crate::headlines) of the link to the visit's last story, from the view of that story on.
+pub const VISIT_HEADLINE: &str = "visit_headline";
 /// Dimension with the URL of the last story that the device has viewed in the 30 days before the event.
 pub const RECENT_STORY: &str = "recent_story";
 /// Kind of the mark at the first view of a visit that has a second one.

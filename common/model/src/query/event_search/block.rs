@@ -90,7 +90,8 @@ impl EventSearch {
                     .iter()
                     .find(|dimension| dimension.name == *name)
                     .map(|dimension| &dimension.ids),
-                EventField::Query(Field::Site | Field::Url) => continue,
+                // A search has no derived fields.
+                EventField::Query(Field::Site | Field::Url | Field::Date(_)) => continue,
             };
             match ids {
                 // A dimension that is not set is an empty text, as in queries.

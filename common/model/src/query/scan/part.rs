@@ -52,6 +52,11 @@ impl<'a> Part<'a> {
         self.period != Period::Active && self.minute.is_none() && hidden.next().is_none()
     }
 
+    /// Returns the date of the part's events in the time zone of the query.
+    pub(super) fn day(&self, query: &Query) -> i64 {
+        query.calendar.timezone.date(self.frame.start().time())
+    }
+
     /// Returns the rows of the sites that the query reads.
     pub(super) fn sites(&self, query: &Query) -> &[SiteRows<'a>] {
         self.sites.get_or_init(|| selected_sites(self.frame, query))

@@ -128,7 +128,7 @@ impl<'a> RowScan<'a> {
         if !site.has_rows() {
             return Ok(());
         }
-        let scan = SiteScan::new(site, query);
+        let scan = SiteScan::new(site, query, part.day(query));
         let out = &mut self.scanned.partial;
         if part.has_one_target(query) {
             let target = scan.out_row(part.step, 0, &[], out);

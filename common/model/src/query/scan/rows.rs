@@ -20,17 +20,25 @@ use std::borrow::Cow;
 pub(super) struct SiteScan<'a> {
     site: &'a SiteRows<'a>,
     pub(super) query: &'a Query,
+    /// Date of the rows in the time zone of the query.
+    day: i64,
     /// By group of the query. Set for the dimensions that the frame has.
     group_texts: Vec<Option<&'a Dictionary>>,
     moves: Option<&'a Moves>,
 }
 
 impl<'a> SiteScan<'a> {
-    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query) -> Self {
+    pub(super) fn new(site: &'a SiteRows<'a>, query: &'a Query, day: i64) -> Self {
         let frame = site.frame;
         let group_texts =
             query.group_by.iter().map(|field| frame.texts(frame.schema.dimension_source(field.dimension()?)));
-        Self { site, query, group_texts: group_texts.collect(), moves: query.corrections.moves(site.name) }
+        Self {
+            site,
+            query,
+            day,
+            group_texts: group_texts.collect(),
+            moves: query.corrections.moves(site.name),
+        }
     }
 
     /// Returns the result of `resolve` for each row.
@@ -42,7 +50,7 @@ impl<'a> SiteScan<'a> {
             groups.split(&self.site.url_ids(), self.site.urls().len());
         }
         for (field, texts) in self.query.group_by.iter().zip(&self.group_texts) {
-            let Field::Dimension(name) = field else { continue };
+            let Some(name) = field.dimension() else { continue };
             let Some(texts) = texts else {
                 groups.split_by_nothing();
                 continue;
@@ -97,6 +105,10 @@ impl<'a> SiteScan<'a> {
                     (id, Some(texts)) => return (texts.get(id).into(), texts.hash_of(id)),
                     (_, None) => "".into(),
                 },
+                Field::Date(field) => {
+                    let published_at = ids.next().zip(*texts).map_or("", |(&id, texts)| texts.get(id));
+                    field.value(published_at, self.day, &self.query.calendar.timezone)
+                }
             };
             let hash = hash_text(&text);
             (text, hash)

@@ -76,7 +76,12 @@ pub(super) fn passing<'s, 'a>(
     let site = rows.name;
     for filter in &query.filters {
         let Some(name) = filter.field.dimension() else { continue };
-        if retain_listed(&mut rows, name, &filter.predicate).is_none() {
+        if let Field::Date(field) = filter.field {
+            let day = part.day(query);
+            retain_values(&mut rows, name, &|published_at| {
+                field.passes(&filter.predicate, &field.value(published_at, day, &query.calendar.timezone))
+            });
+        } else if retain_listed(&mut rows, name, &filter.predicate).is_none() {
             retain_values(&mut rows, name, &|value| {
                 !allowance.is_stopped() && filter.predicate.passes_on(site, value)
             });

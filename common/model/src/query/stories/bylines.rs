@@ -23,7 +23,7 @@ impl<'a> Bylines<'a> {
     /// Returns `None` if the query names no such fact, or needs a row for each page anyway.
     pub fn plan(query: &'a v1::Query) -> Option<Self> {
         let mut facts = BTreeSet::new();
-        for FactField { page, fact } in field_names(query).filter_map(FactField::parse) {
+        for FactField { page, fact, .. } in field_names(query).filter_map(FactField::parse) {
             if page != URL || matches!(fact, Fact::Title | Fact::PublishedAt) {
                 return None;
             }

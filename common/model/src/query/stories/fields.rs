@@ -9,7 +9,7 @@ use crate::data::schema::{PREVIOUS_URL, Schema};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
 use crate::pages::{Fact, PageFacts, is_name};
 use crate::query::condition::{format_value, read_list};
-use crate::query::{Field, Predicate, QueryError, limits};
+use crate::query::{DateField, Field, Predicate, QueryError, limits};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -25,13 +25,32 @@ pub struct FactField {
     pub page: &'static str,
     /// The fact.
     pub fact: Fact,
+    /// Set if the field is derived from the fact, which is the time of publication.
+    pub derived: Option<DateField>,
 }
 
 impl FactField {
     /// Parses a name like `url.title`. The schema may lack its dimensions.
     pub fn parse(name: &str) -> Option<Self> {
         let (page, fact) = split_page(name)?;
-        Some(Self { page, fact: Fact::from_name(fact)? })
+        Self::all_of(page).find(|field| field.fact_name() == fact)
+    }
+
+    fn all_of(page: &'static str) -> impl Iterator<Item = Self> {
+        let stored = Fact::ALL.map(|fact| Self { page, fact, derived: None });
+        let derived =
+            DateField::OF_PAGES.map(|field| Self { page, fact: Fact::PublishedAt, derived: Some(field) });
+        stored.into_iter().chain(derived)
+    }
+
+    /// Returns true for a name like `url.story_age`. No list of pages can stand for a filter by it.
+    pub(super) fn depends_on_day(name: &str) -> bool {
+        Self::parse(name).and_then(|field| field.derived).is_some_and(DateField::depends_on_day)
+    }
+
+    /// Returns the name of the field that says the same about an event's own page.
+    pub fn fact_name(self) -> &'static str {
+        self.derived.map_or(self.fact.name(), DateField::name)
     }
 
     fn missing_dimension(self, schema: &Schema) -> Option<&'static str> {
@@ -42,7 +61,7 @@ impl FactField {
 
     /// Returns the name in queries.
     pub fn name(self) -> String {
-        format!("{}.{}", self.page, self.fact.name())
+        format!("{}.{}", self.page, self.fact_name())
     }
 
     /// Returns the rows in which a page counts. Pages beyond the limit on values have lost their names, and so their facts.
@@ -61,7 +80,7 @@ fn split_page(name: &str) -> Option<(&'static str, &str)> {
 
 /// Returns the names of all facts that a schema has.
 pub fn fact_fields(schema: &Schema) -> Vec<String> {
-    let fields = PAGE_FIELDS.into_iter().flat_map(|page| Fact::ALL.map(|fact| FactField { page, fact }));
+    let fields = PAGE_FIELDS.into_iter().flat_map(FactField::all_of);
     let known = fields.filter(|field| field.missing_dimension(schema).is_none());
     known.map(FactField::name).collect()
 }
@@ -113,11 +132,12 @@ impl FactCondition {
     fn parse(filter: &v1::Filter) -> Option<Self> {
         let field = FactField::parse(&filter.dimension)?;
         let predicate =
-            Predicate::parse(filter).ok()?.for_field(&Field::Dimension(field.fact.name().to_owned()));
+            Predicate::parse(filter).ok()?.for_field(&Field::Dimension(field.fact_name().to_owned()));
         Some(Self { field, predicate })
     }
 
     pub(super) fn passes(&self, facts: &KnownPages, site: &str, url: &str) -> bool {
+        debug_assert_eq!(self.field.derived, None);
         if url == OTHER {
             return self.predicate.passes_on(site, OTHER);
         }
@@ -183,7 +203,7 @@ pub fn stand_in(query: &v1::Query, schema: &Schema) -> Result<Option<v1::Query>,
 fn plain_name<'a>(name: &'a str, schema: &Schema, field: String) -> Result<&'a str, QueryError> {
     let Some((page, _)) = split_page(name) else { return Ok(name) };
     let Some(parsed) = FactField::parse(name) else {
-        let names = Fact::ALL.map(|fact| FactField { page, fact }.name()).join(", ");
+        let names = Vec::from_iter(FactField::all_of(page).map(FactField::name)).join(", ");
         return Err(QueryError::new(
             field,
             format!("{} is not a fact of a page: give one of {names}", quoted(name)),
@@ -193,7 +213,7 @@ fn plain_name<'a>(name: &'a str, schema: &Schema, field: String) -> Result<&'a s
         Some(missing) => {
             Err(QueryError::new(field, format!("the setting `dimensions` leaves out {missing}: add it")))
         }
-        None => Ok(parsed.fact.name()),
+        None => Ok(parsed.fact_name()),
     }
 }
 

@@ -64,12 +64,14 @@ pub(crate) fn check(query: &v1::Query, schema: &Schema) -> Result<(), QueryError
         return Ok(());
     }
     let has_goal = query.filters.iter().any(|filter| is_goal_filter(filter, schema));
+    let has_age = query.filters.iter().any(|filter| FactField::depends_on_day(&filter.dimension));
     let has_other_measure = query.measures.iter().any(|name| !MEASURES.contains(&name.as_str()));
     for (is_wrong, field, remedy) in [
         (!has_goal, "filters", "add one like goal=Orders"),
         (query.group_by.len() > 1, "groupBy", "give no other group, but a filter"),
         (first_group(query) > 0, "granularity", "give all"),
         (!query.versus.is_empty(), "versus", "ask for each range by itself"),
+        (has_age, "filters", "select pages by published_on in place of their story_age"),
         (has_other_measure, "measures", "give visitors, lost_visitors or loss_rate"),
     ] {
         if is_wrong {

@@ -10,6 +10,7 @@ use super::{URL, field_names, first_group, include, is_nonzero, position, rank, 
 use crate::data::schema::{MORE_PREFIX, Measure, Schema, is_of_person};
 use crate::data::web::visits::{VISIT_CHANNEL, VISIT_SOURCE, VISIT_STORY};
 use crate::pages::Fact;
+use crate::query::DateField;
 use crate::query::{kind_filter_name, split_ratio};
 use tidemark_proto::v1;
 use v1::value::Kind;
@@ -143,12 +144,13 @@ fn counts_conversions(name: &str, schema: &Schema) -> bool {
 /// Returns the field that describes the visit as this one describes the event's own page.
 fn field_of_visit(name: &str, schema: &Schema) -> Option<String> {
     let name =
-        FactField::parse(name).filter(|field| field.page == URL).map_or(name, |field| field.fact.name());
+        FactField::parse(name).filter(|field| field.page == URL).map_or(name, |field| field.fact_name());
     let dimension = match name {
         "channel" if schema.is_latest_default(VISIT_CHANNEL) => VISIT_CHANNEL,
         "source" | "referrer" | "channel" => VISIT_SOURCE,
         "campaign" => "visit_campaign",
         _ if Fact::from_name(name).is_some() && !schema.is_own_default(name) => VISIT_STORY,
+        _ if DateField::parse(name, schema).is_some_and(|field| field != DateField::EventDay) => VISIT_STORY,
         _ => return None,
     };
     schema.dimension_index(dimension)?;

@@ -135,7 +135,7 @@ impl Label {
         let values = self.field.values(facts, url);
         match self.field.fact {
             Fact::Author | Fact::Tag => join_items(&values),
-            Fact::Title | Fact::Section | Fact::PublishedAt => values.concat(),
+            Fact::Title | Fact::Section | Fact::PublishedAt | Fact::Length => values.concat(),
         }
     }
 }
@@ -177,7 +177,8 @@ impl LabelledRows {
 
 /// Returns the fact of this name if the query groups by its page.
 pub(super) fn as_label(name: &str, query: &v1::Query) -> Option<FactField> {
-    FactField::parse(name).filter(|field| position(&query.group_by, field.page).is_some())
+    FactField::parse(name)
+        .filter(|field| field.derived.is_none() && position(&query.group_by, field.page).is_some())
 }
 
 #[cfg(test)]

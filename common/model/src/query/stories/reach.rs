@@ -71,7 +71,7 @@ impl Reach {
             // The queries list the pages that have passed.
             let page = page_field(name);
             let is_listed = PAGE_FIELDS.contains(&page) && position(&asked.group_by, page).is_some();
-            if at == goal.filter || is_listed {
+            if at == goal.filter || (is_listed && !FactField::depends_on_day(name)) {
                 continue;
             }
             let Some(dimension) = field_for_visitors(name, asked, schema) else { continue };
@@ -182,7 +182,9 @@ fn field_for_visitors(name: &str, query: &v1::Query, schema: &Schema) -> Option<
         return None;
     }
     Some(match FactField::parse(name) {
-        Some(FactField { page: VISIT_STORY, fact }) => FactField { page: URL, fact }.name(),
+        // The views of a story state its date, and the visitors of all pages by day would be too many rows.
+        Some(field @ FactField { page: VISIT_STORY, derived: Some(_), .. }) => field.fact_name().to_owned(),
+        Some(field @ FactField { page: VISIT_STORY, .. }) => FactField { page: URL, ..field }.name(),
         _ if name == VISIT_STORY => URL.to_owned(),
         _ => name.to_owned(),
     })

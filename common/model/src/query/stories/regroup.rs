@@ -20,8 +20,9 @@ use crate::query::answer::size::row_bytes;
 use crate::query::derived::DerivedQuery;
 use crate::query::partial::{PAGE_BYTES, PageSet, Partial, TooManyRows};
 use crate::query::versus::add_open_bucket;
-use crate::query::{Field, Predicate, Query, kind_filter_name};
+use crate::query::{DateField, Field, Predicate, Query, kind_filter_name};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use tidemark_proto::v1;
 
 /// Merges between two reservations of memory.
@@ -53,6 +54,8 @@ pub struct Regrouping {
     conditions: Vec<(usize, FactCondition)>,
     /// Set for all sites.
     site: Option<usize>,
+    /// Set if the age of a page needs the day of each event.
+    day: Option<usize>,
     counts_pages: bool,
     /// Counted pages that follow their facts in place of their views. See [`counted_facts`](Self::counted_facts).
     pub corrections: Corrections,
@@ -103,6 +106,8 @@ impl Regrouping {
             conditions.push((include(&mut group_by, condition.field.page), condition));
         }
         let site = query.site.only().is_none().then(|| include(&mut group_by, SITE));
+        let needs_day = field_names(wire).any(FactField::depends_on_day);
+        let day = needs_day.then(|| include(&mut group_by, DateField::EventDay.name()));
 
         let mut measures = Vec::new();
         let mut counts_pages = false;
@@ -136,6 +141,7 @@ impl Regrouping {
             groups,
             conditions,
             site,
+            day,
             counts_pages,
             corrections: Corrections::default(),
         }
@@ -157,7 +163,11 @@ impl Regrouping {
         }
         let grouped = self.groups.iter().map(|group| group.source);
         let mut sources = grouped.chain(self.conditions.iter().map(|(source, _)| *source));
+        // Stored lists of pages lack the dates from which fields are derived.
+        let has_dates =
+            field_names(&self.by_page).any(|name| DateField::ALL.iter().any(|field| field.name() == name));
         self.counts_pages
+            && !has_dates
             && sources
                 .all(|at| ![URL, Fact::PublishedAt.name()].contains(&self.by_page.group_by[at].as_str()))
     }
@@ -240,12 +250,18 @@ impl Regrouping {
             if !self
                 .conditions
                 .iter()
-                .all(|(page, condition)| condition.passes(facts, site, value(source, *page, row)))
+                .all(|(page, condition)| self.passes(condition, *page, source, row, facts))
             {
                 continue;
             }
             let mut choices: SmallVec<Key, 4> = SmallVec::new();
             for (at, group) in self.groups.iter().enumerate() {
+                if let Some(field) = group.fact
+                    && let Some(derived) = self.derive(field, group.source, source, row, facts)
+                {
+                    choices.push(merger.intern(at, &[&derived]));
+                    continue;
+                }
                 let stored = value(source, group.source, row);
                 let code = group.code.and_then(|field| field.respell(stored));
                 let items = self.items(group, facts, site, code.as_deref().unwrap_or(stored));
@@ -266,6 +282,37 @@ impl Regrouping {
         }
         reserve(merger.new_bytes)?;
         Ok(merger.finish())
+    }
+
+    /// Returns true if the page in a group of a row satisfies a condition.
+    fn passes(
+        &self,
+        condition: &FactCondition,
+        page: usize,
+        rows: &Partial,
+        row: usize,
+        facts: &KnownPages,
+    ) -> bool {
+        match condition.field.derived.zip(self.derive(condition.field, page, rows, row, facts)) {
+            Some((field, derived)) => field.passes(&condition.predicate, &derived),
+            None => condition.passes(facts, self.site(rows, row), value(rows, page, row)),
+        }
+    }
+
+    /// Returns the value of a derived field for the page in a group of a row; `None` for a stored fact.
+    fn derive(
+        &self,
+        field: FactField,
+        page: usize,
+        rows: &Partial,
+        row: usize,
+        facts: &KnownPages,
+    ) -> Option<Cow<'static, str>> {
+        let derived = field.derived?;
+        let url = value(rows, page, row);
+        let published_at = field.values(facts.get(self.site(rows, row), url), url)[0];
+        let day = self.day.and_then(|group| value(rows, group, row).parse().ok());
+        Some(derived.value(published_at, day.unwrap_or_default(), &self.query.calendar.timezone))
     }
 
     /// Returns the values of a group in which a row counts. `value` is that of the group's source.
@@ -403,7 +450,7 @@ impl<'a> Merger<'a> {
                 let step = source.query.step_range(source.partial.time[row]);
                 page = CountedPage::new(page.hash(), PageCount::narrowest(published, &step));
             }
-            let mut items = FactField { page: URL, fact }.values(facts, url);
+            let mut items = FactField { page: URL, fact, derived: None }.values(facts, url);
             for filter in source.query.filters.iter().filter(|filter| filter.field.name() == fact.name()) {
                 if !facts.passes(site, fact, &filter.predicate) {
                     return Ok(());

@@ -32,6 +32,8 @@ impl Selection {
     pub fn plan(query: &v1::Query, parsed: &Query) -> Option<Self> {
         let site = parsed.site.only().filter(|_| parsed.to.since(parsed.from) > SHORT_RANGE)?;
         let mut conditions = FactCondition::in_query(query);
+        // Whether a page passes a filter by its age changes from day to day.
+        conditions.retain(|condition| condition.field.derived.is_none());
         let page = conditions.first()?.field.page;
         conditions.retain(|condition| condition.field.page == page);
         // A comparison also reads a part of the bucket after its range.
@@ -73,10 +75,14 @@ impl Selection {
     /// Returns the filters on the dimensions of the facts, if it is cheaper to search the site for them than to look up all candidates.
     pub fn search_filters(&self, query: &v1::Query) -> Option<Vec<v1::Filter>> {
         let filters = query.filters.iter().filter_map(|filter| {
-            let field = FactField::parse(&filter.dimension).filter(|field| field.page == self.page)?;
+            let field = self.replaced_field(filter)?;
             Some(v1::Filter { dimension: field.fact.name().to_owned(), ..filter.clone() })
         });
         (self.candidates.len() > MANY_CANDIDATES).then(|| filters.collect())
+    }
+
+    fn replaced_field(&self, filter: &v1::Filter) -> Option<FactField> {
+        FactField::parse(&filter.dimension).filter(|field| field.page == self.page && field.derived.is_none())
     }
 
     /// Replaces the filters by the pages that pass them, unless a filter cannot list these.
@@ -88,10 +94,7 @@ impl Selection {
             return;
         }
         // A part of an export stays, because it also chooses among the authors of a page.
-        query.filters.retain(|filter| {
-            filter.part.is_some()
-                || FactField::parse(&filter.dimension).is_none_or(|field| field.page != self.page)
-        });
+        query.filters.retain(|filter| filter.part.is_some() || self.replaced_field(filter).is_none());
         query.filters.push(if self.candidates.is_empty() {
             // A list cannot be empty.
             v1::Filter { dimension: SITE.to_owned(), not_in: vec![self.site], ..v1::Filter::default() }

@@ -20,8 +20,11 @@ pub(super) fn parse_filters(filters: &[v1::Filter], schema: &Schema) -> Result<V
         } else {
             parse_any_field(&filter.dimension, schema, format!("filters[{at}].dimension"))?
         };
-        let predicate =
-            parse_predicate(filter).map_err(|message| QueryError::new(format!("filters[{at}]"), message))?;
+        let refuse = |message| QueryError::new(format!("filters[{at}]"), message);
+        let predicate = parse_predicate(filter).map_err(refuse)?;
+        if let Field::Date(derived) = field {
+            derived.check(&predicate).map_err(refuse)?;
+        }
         Ok(Filter { predicate: predicate.for_field(&field), field })
     });
     parsed.collect()

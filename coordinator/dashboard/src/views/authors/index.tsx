@@ -1,4 +1,4 @@
-// Authors view: authors or sections in one table that sorts by any column.
+// Authors view: authors, sections, ages or lengths in one table that sorts by any column.
 
 import { useMemo, useState } from "preact/hooks";
 import type { Answers } from "../../live";
@@ -26,8 +26,7 @@ import { FIXED_TITLES } from "../../export/spreadsheet";
 import { own } from "../../data/own";
 import { goalName } from "../../queries/goals";
 import { during } from "../../state/ranges";
-import { desksOf } from "../../state/schema";
-import { authorQueries, authorRows, lacksStories } from "./queries";
+import { BANDS, authorQueries, authorRows, lacksStories, listsOf } from "./queries";
 import "./authors.css";
 
 /** Names of the dimension and the order in the address. */
@@ -38,6 +37,7 @@ const FIRST_ROWS = 50;
 const EVERY_MS = 5_000;
 /** Columns whose numbers take longer than the others. */
 const LATE = ["stories", "new_stories"];
+const UNNAMED: Record<string, string> = { story_age: "date", story_length: "known length" };
 
 interface Order {
   column: string;
@@ -62,6 +62,7 @@ function columnsOf(scope: Scope, isDated: boolean, goal = ""): Column[] {
       ? [{ name: "new_stories", title: "New stories", hint: "Stories that were published and read in this time range" }]
       : []),
     { name: count, title: scope.audience === "bots" ? "Requests" : measureTitle(count) },
+    { name: "views_per_story", title: "Views per story" },
     { name: "visitors", title: "Visitors" },
     { name: "engaged_ms", title: measureTitle("engaged_ms"), unit: "minutes" },
     { name: "time_per_view_ms", title: READING_TIME, unit: "minutes" },
@@ -73,7 +74,7 @@ function columnsOf(scope: Scope, isDated: boolean, goal = ""): Column[] {
 export function AuthorsView(props: ViewProps) {
   const { address, schema, navigate } = props;
   const scope = useScope({ ...address, measure: "" }, schema);
-  const dimensions = desksOf(schema);
+  const dimensions = listsOf(schema);
   const chosen = dimensions.find((name) => name === address.panels[PANEL]) ?? dimensions[0];
   // The state of the connection needs a stream.
   const queries = chosen ? authorQueries(scope, chosen) : { idle: { ...countQuery(scope), ...LAST_MINUTES } };
@@ -120,14 +121,22 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
   const columns = columnsOf(scope, !lacksStories(pages), goalName(goal)).filter(
     ({ name }) => LATE.includes(name) || unsorted.some((row) => number(row[name]) !== null),
   );
-  const order = orderOf(address.panels[ORDER] ?? "", [dimension, ...columns.map(({ name }) => name)], count);
+  const bands = BANDS[dimension];
+  const order = orderOf(
+    address.panels[ORDER] ?? (bands ? dimension : ""),
+    [dimension, ...columns.map(({ name }) => name)],
+    count,
+  );
   // A phone has room for two numbers. A menu chooses the second.
   const preferred = columns.some(({ name }) => name === "conversions") ? "conversions" : "visitors";
   const second = [dimension, count].includes(order.column) ? preferred : order.column;
   const visible = columns.filter(({ name }) => !isNarrow || name === count || name === second);
   const rows = sortRows(
     unsorted,
-    (row) => (order.column === dimension ? valueName(dimension, text(row, dimension)) : number(row[order.column])),
+    (row) => {
+      if (order.column !== dimension) return number(row[order.column]);
+      return bands?.indexOf(text(row, dimension)) ?? valueName(dimension, text(row, dimension));
+    },
     order.direction,
   );
   const choose = (name: string, value: string) =>
@@ -161,7 +170,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
     <section class="panel" aria-label={title}>
       <div class="panel-head">
         <Tabs
-          options={desksOf(scope.schema).map((name) => [name, dimensionTitle(name, true)])}
+          options={listsOf(scope.schema).map((name) => [name, dimensionTitle(name, true)])}
           value={dimension}
           onChoose={(name) => choose(PANEL, name)}
         />
@@ -189,7 +198,7 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
         <p class="nothing">
           {unnamed && scope.audience === "people" && Object.keys(scope.where).length === 0
             ? MISSING[dimension]
-            : `No ${title.toLowerCase()} were read ${during(range)}.`}
+            : `No ${bands ? "stories" : title.toLowerCase()} were read ${during(range)}.`}
         </p>
       )}
       {rows.length > 0 && (
@@ -238,7 +247,8 @@ function Table({ answers, scope, dimension, address, navigate }: TableProps) {
           )}
           {unnamed ? (
             <span>
-              Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no {dimension}.
+              Not listed: {counted(unnamed, measureTitle(count).toLowerCase())} of pages with no{" "}
+              {UNNAMED[dimension] ?? dimension}.
             </span>
           ) : null}
         </div>

@@ -6,7 +6,24 @@ import type { Answer, Answers, Queries } from "../../live";
 import { type Scope, countOf, countQuery, withAllRows, withFilters } from "../../queries";
 import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
 import { probeQueries } from "../../queries/imported";
+import { STORY_AGE, STORY_LENGTH, type Schema, desksOf, isDerived } from "../../state/schema";
 import { perCount } from "../../text/measures";
+
+/** Values of the lists by age and by length, in their natural order. */
+export const BANDS: Record<string, string[]> = {
+  [STORY_AGE]: ["first_day", "first_week", "first_month", "older"],
+  [STORY_LENGTH]: ["0-299", "300-599", "600-1199", "1200+"],
+};
+
+/** Returns the fields by which the view can list. */
+export function listsOf(schema: Schema): string[] {
+  const hasLength = schema.dimensions.includes(STORY_LENGTH);
+  return [
+    ...desksOf(schema),
+    ...(isDerived(schema, STORY_AGE) ? [STORY_AGE] : []),
+    ...(hasLength ? [STORY_LENGTH] : []),
+  ];
+}
 
 export function authorQueries(scope: Scope, dimension: string): Queries {
   const { audience, schema } = scope;
@@ -48,9 +65,11 @@ export function authorRows({ totals, pages, goal }: Answers, dimension: string, 
     .filter((row) => row[dimension])
     .map((row) => {
       const stories = counted.get(row[dimension]);
+      const read = number(stories?.[isDated ? "url.stories" : "url.count"]);
       return {
         ...row,
-        stories: number(stories?.[isDated ? "url.stories" : "url.count"]),
+        stories: read,
+        views_per_story: dimension in BANDS && read ? Math.round(Number(row[count]) / read) : null,
         new_stories: isDated ? number(stories?.["url.new_stories"]) : null,
         engaged_ms: row["engaged_ms"] || null,
         time_per_view_ms: perCount("engaged_ms", number(row["engaged_ms"]), number(row[count])),

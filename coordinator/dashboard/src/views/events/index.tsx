@@ -4,6 +4,7 @@ import { useMemo, useState } from "preact/hooks";
 import type { StoredEvent } from "../../gen/tidemark/v1/stored_events_pb";
 import { useLive } from "../../live";
 import { readerNotice, readerQueries } from "../../queries/readers";
+import { applicableFilters } from "../../frame/views";
 import { filtersOf } from "../../queries";
 import { useScope } from "../../queries/scope";
 import { readableUrl } from "../../text/names";
@@ -47,7 +48,7 @@ export function EventsView({ address, schema, navigate, onConnection }: ViewProp
   const today = useToday();
   const range = address.kind !== "" && fields.day + fields.order === "" ? rangeOf(address.range, today) : undefined;
   const request = useMemo((): EventsRequest => {
-    const filters = filtersOf(where).map(({ rowsOf: _, ...filter }) => filter);
+    const filters = filtersOf(applicableFilters(address)).map(({ rowsOf: _, ...filter }) => filter);
     if (fields.url !== "") filters.push({ dimension: "url", in: [fields.url] });
     if (fields.kind !== "") filters.push({ dimension: "kind", in: [fields.kind] });
     const day = fields.day !== "" && { from: fields.day, to: dateAfter(fields.day, 1), limit: MAX_EVENTS };

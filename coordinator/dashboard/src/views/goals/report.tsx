@@ -25,6 +25,8 @@ import { CONVERSIONS, CONVERTING, RATE, REVENUE, ignoredFilters } from "../../qu
 import { type Goal, type Question, funnelName, goalQueries, isAddedUp, withUnconverted } from "./goal";
 import { formatAmount, formatMoney, readCurrency } from "../../answers/money";
 import { listedRows, summed, unconvertedValues } from "./rows";
+import { filteredDimensions } from "../../queries/few-readers";
+import { STORY_AGE } from "../../state/schema";
 import { Funnel } from "./funnel";
 import { Reason } from "../../parts/usual/reason";
 
@@ -43,7 +45,9 @@ export function GoalReport({ id, goal, ...props }: Props) {
   const [hasAllStories, setAllStories] = useState(false);
   const [opened, setOpened] = useState<string[]>([]);
   const [unconverted, setUnconverted] = useState<{ table: string; values: string[] }>();
-  const steps = goal?.steps ?? [];
+  // The steps cannot follow a filter by age, which selects other stories on each day.
+  const hasAge = filteredDimensions(scope.where).includes(STORY_AGE);
+  const steps = hasAge ? [] : (goal?.steps ?? []);
   const asked = { scope, id, steps, hasAllStories, opened, ...chosenDimensions(scope) };
   const everyMs = scope.range.granularity === "1d" ? DAYS_MS : undefined;
   const queries = goalQueries(asked);

@@ -20,6 +20,7 @@ import { hasLinks, readerFilters, shareOfReaders } from "./queries";
 import { type RisingStory, risingQueries, risingStories, since } from "./recent";
 import { trendQueries } from "./trends";
 import { hasSeveral } from "../../state/groups";
+import { RunningTests } from "./running-tests";
 
 const RISING_KEYS = {
   name: (story: RisingStory) => story.title ?? story.url,
@@ -78,6 +79,7 @@ function Links(props: ViewProps) {
         <span class="muted">{since()}</span>
       </div>
       <Problems {...screen} />
+      <RunningTests address={address} navigate={navigate} />
       <Figures answers={answers} />
       <div class="tables">
         <LinksPanel

@@ -77,7 +77,7 @@ async function answerOverlay({ source, origin, data }: MessageEvent): Promise<vo
     };
   }
   waiting.delete(source);
-  source.postMessage({ tidemark: "report", ...report }, { targetOrigin: origin });
+  source.postMessage({ tidemark: "report", site, ...report }, { targetOrigin: origin });
 }
 
 function isOriginOf(site: string, origin: string): boolean {

@@ -39,7 +39,7 @@ interface Target extends PlacedLink, FollowedLink {
 export interface Report {
   summary: string;
   notes: string[];
-  spots: (Label & { place: number; href: string })[];
+  spots: (Label & { place: number; href: string; url: string })[];
   missing: { href: string; title: string; text: string }[];
 }
 
@@ -83,12 +83,14 @@ export function buildReport(
         ...buildLabel(target, spot, rank === 0),
         place: spot.place,
         href: links[spot.place - 1]?.href ?? "",
+        url: target.url,
       });
     }
   }
 
   const notes = [
     `Labels show clicks, and the share of this page's visitors.${spots.some(({ mark }) => mark) ? ` ${TREND_LEGEND}` : ""}`,
+    "A click on a label opens its story in the dashboard, where you can test its headline.",
   ];
   const readers = Object.entries(where).map(([condition, values]) =>
     values

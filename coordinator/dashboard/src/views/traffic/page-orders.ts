@@ -1,4 +1,4 @@
-// Orders of the table of top pages: by the numbers of the range, by growth, or by the reading time.
+// Orders of the table of top pages: by the numbers of the range, by growth, by the reading time, or old stories alone.
 
 import { type Entry, entries, number } from "../../answers/answer";
 import { mixesCurrencies } from "../../answers/money";
@@ -7,8 +7,9 @@ import { hidesMinutes } from "../../queries/few-readers";
 import { METADATA, pageColumns } from "../../queries/pages";
 import { withPanel } from "../../state/address";
 import { STEP_SECONDS } from "../../state/ranges";
-import { isAdditive } from "../../state/schema";
+import { STORY_AGE, isAdditive, isDerived } from "../../state/schema";
 import { perCount } from "../../text/measures";
+import { OTHER } from "../../text/names";
 import {
   MORE_VALUES,
   type Scope,
@@ -41,7 +42,7 @@ const ENOUGH_VIEWS = 10;
 /** Measure of the time that readers spend on a page. */
 const TIME_SPENT = "engaged_ms";
 
-export type PageOrder = "top" | "rising" | "longest";
+export type PageOrder = "top" | "rising" | "longest" | "evergreen";
 
 export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = {
   top: { title: "Top pages", hint: "Pages in the order of the number that the chart shows" },
@@ -53,6 +54,7 @@ export const ORDER_TITLES: Record<PageOrder, { title: string; hint: string }> = 
     title: "Longest read",
     hint: `Pages with the longest reading time, of those with at least ${ENOUGH_VIEWS} views`,
   },
+  evergreen: { title: "Evergreen", hint: "Stories with the most views after their first 30 days" },
 };
 
 /** Returns the orders to choose from. A range in the past has only its own numbers. */
@@ -60,6 +62,8 @@ export function ordersOf(scope: Pick<Scope, "schema" | "audience" | "range" | "w
   const orders: PageOrder[] = ["top"];
   if (scope.range.end === undefined && !hidesMinutes(scope.where)) orders.push("rising");
   if (scope.audience === "people" && scope.schema.measures.has(TIME_SPENT)) orders.push("longest");
+  if (scope.audience === "people" && isDerived(scope.schema, STORY_AGE) && !scope.schema.lacksStories)
+    orders.push("evergreen");
   return orders;
 }
 
@@ -77,8 +81,20 @@ export function earlierScope(scope: Scope): Scope | undefined {
   return scope.range.beside && { ...scope, range: scope.range.beside, panels: {} };
 }
 
+/** Returns the settings for the numbers in the table. Those of an evergreen story leave out its first 30 days. */
+function tableScope(scope: Scope): Scope {
+  if (orderOf(scope) !== "evergreen") return scope;
+  // As a second condition, it leaves a filter by age in effect.
+  const younger = ["", OTHER, "first_day", "first_week", "first_month"];
+  return {
+    ...scope,
+    where: { ...scope.where, [`${STORY_AGE}!`]: [...younger, ...(scope.where[`${STORY_AGE}!`] ?? [])] },
+  };
+}
+
 /** Returns the query `urls` for the pages of the chosen order, and those for the details of its rows. */
-export function topPageQueries(scope: Scope): Queries {
+export function topPageQueries(ofView: Scope): Queries {
+  const scope = tableScope(ofView);
   const { site, range, measure } = scope;
   const order = orderOf(scope);
   const count = countOf(scope);
@@ -86,6 +102,7 @@ export function topPageQueries(scope: Scope): Queries {
     top: pagesQuery(scope, columnsOf(scope), TOP_URLS),
     rising: { ...pagesQuery(scope, [count], CANDIDATES, count), ...GROWTH },
     longest: pagesQuery(scope, columnsOf(scope), CANDIDATES, count),
+    evergreen: pagesQuery(scope, columnsOf(scope), TOP_URLS, count),
   }[order];
   const pages = {
     ...countQuery(scope),
@@ -124,6 +141,7 @@ export function orderedPages(scope: Scope, { urls }: Answers): Entry[] {
         : number(row[scope.measure]) !== null,
     );
   const count = countOf(scope);
+  if (order === "evergreen") return entries(urls).filter((row) => number(row[count]));
   const isListed = (row: Entry) =>
     order === "rising" ? isRising(row, count) : (number(row[count]) ?? 0) >= ENOUGH_VIEWS && sizeOf(scope, row) > 0;
   return entries(urls)
@@ -132,7 +150,7 @@ export function orderedPages(scope: Scope, { urls }: Answers): Entry[] {
     .slice(0, TOP_URLS);
 }
 
-/** Returns the measure that the pages are ordered by, or the count for the orders by recent events. */
+/** Returns the measure that the pages are ordered by, or the count for the other orders. */
 export function leadingMeasure(scope: Scope): string {
   const order = orderOf(scope);
   return order === "longest" ? TIME_SPENT : order === "top" ? scope.measure : countOf(scope);
@@ -145,6 +163,7 @@ export function sizeOf(scope: Scope, row: Entry): number {
     top: () => number(row[scope.measure]),
     rising: () => gainOf(row, count),
     longest: () => perCount(TIME_SPENT, number(row[TIME_SPENT]), number(row[count])),
+    evergreen: () => number(row[count]),
   };
   return sizes[orderOf(scope)]() ?? 0;
 }

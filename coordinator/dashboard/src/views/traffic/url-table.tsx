@@ -144,6 +144,7 @@ export function UrlTable({ answers, address, scope, navigate }: Props) {
 
 function emptyText(order: PageOrder, scope: Scope): string {
   if (order === "rising") return "No page is gaining readers: the last 30 minutes were like the 30 minutes before.";
+  if (order === "evergreen") return "No story was read after its first 30 days.";
   if (order === "longest") return "No page has enough views with a known reading time. Tidemark’s tracker measures it.";
   return nothingCounted(scope);
 }

@@ -12,6 +12,9 @@ import { Details, detailQueries } from "../traffic/details";
 import { revenueQuery, siteGoalQuery } from "../../queries/goals";
 import { Onward, VISIT_RATES, Won } from "./outcomes";
 import { Depth, depthQueries } from "./depth";
+import { HeadlineCard, StartTest, testQueries } from "./headline-test";
+import { useHeadlineTests } from "../../state/headline-tests";
+import { VISIT_HEADLINE } from "../../state/schema";
 import { Origins, PREVIOUS, originQueries } from "./origins";
 import { storyLine, storyLineQueries } from "./story-line";
 import { StoryPanel, storyQuery } from "../../parts/usual/story-panel";
@@ -61,6 +64,7 @@ export function UrlView(props: ViewProps) {
   const ignoresFilters = Object.keys(ofStory).length < Object.keys(filters).length;
   const targets = isComparable && links["links.each"];
   const goal = siteGoalQuery(scope);
+  const test = useHeadlineTests(site).find((each) => each.url === url);
   const queries = {
     // Filters of readers do not change who wrote a page.
     byline: { ...countQuery(scope), filters: filtersOf({ url: [url] }), groupBy: pageColumns(scope, BYLINE) },
@@ -79,6 +83,7 @@ export function UrlView(props: ViewProps) {
     ...(goal && schema.lacksStories && { goalRevenue: revenueQuery(goal, schema) }),
     ...originQueries(scope, panels.opened),
     ...depthQueries(scope),
+    ...testQueries(site, test),
     ...storyLineQueries(scope),
     ...detailQueries(scope, panels.opened),
   };
@@ -104,6 +109,8 @@ export function UrlView(props: ViewProps) {
   const { title } = byline;
   const isStory = byline.published !== undefined;
   const isCredited = isStory || schema.lacksStories;
+  const mayStartTest =
+    url !== "/" && !hasSeveral(site) && schema.dimensions.includes(VISIT_HEADLINE) && test?.outcome !== "running";
   // A story has one yardstick: other stories at its age.
   const figures = {
     ...answers,
@@ -127,10 +134,12 @@ export function UrlView(props: ViewProps) {
             <span class="hidden">in a new tab</span>
           </a>
         )}
+        {mayStartTest && <StartTest site={site} url={url} title={title} />}
         <PageMove address={address} navigate={navigate} />
       </div>
       <Problems {...screen} />
       <Figures answers={figures} without={isStory && showsLinks ? VISIT_RATES : []} scope={read} />
+      {test && <HeadlineCard site={site} test={test} answers={answers} />}
       {isStory && hasCurve && (
         <StoryPanel answer={answers["story"]} count={countOf(read)} ignoresFilters={ignoresFilters} />
       )}

@@ -253,6 +253,7 @@ pub(super) fn kind(record: &v1::OwnerRecord) -> &'static str {
         Some(Content::Correction(_)) => "correction",
         Some(Content::Import(_)) => "import",
         Some(Content::View(_)) => "view",
+        Some(Content::HeadlineTest(_)) => "headlineTest",
         None => "unknown",
     }
 }
@@ -278,6 +279,7 @@ pub(super) fn to_json(record: &v1::OwnerRecord, now: EventTime) -> Value {
             "view": mail.view.as_ref().map(|view| json!({ "name": view.name, "filters": view.filters })),
             "authors": mail.authors.iter().map(|author| json!({ "name": author.name, "to": author.to })).collect::<Value>(),
         }),
+        Some(Content::HeadlineTest(test)) => json!({ "url": test.url }),
         Some(Content::View(view)) => json!({ "name": view.name, "filters": view.filters }),
         Some(Content::Correction(v1::Correction { reason, summary, hidden, .. })) => json!({
             "reason": reason, "summary": summary,

@@ -6,11 +6,12 @@ use crate::format::ShardSet;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use tidemark_model::data::schema::{Measure, Schema};
+use tidemark_model::data::schema::{KIND_FIELD, Measure, Schema};
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart, EventTime, Granularity};
+use tidemark_model::pages::Fact;
 use tidemark_model::query::corrections::{Corrections, HiddenEvents};
 use tidemark_model::query::scan::ranges_of;
-use tidemark_model::query::{Field, Filter, Predicate, Query};
+use tidemark_model::query::{DateField, Field, Filter, Predicate, Query};
 
 /// Buckets whose events are added up, as rows of the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -86,7 +87,7 @@ impl ColdRequest {
         }
         // The hash of a page does not tell which one it has on another host, or in another folder.
         let has_known_hashes = !query.corrections.all_moves().any(|(_, moves)| moves.has_unlisted_pages());
-        Self {
+        let mut request = Self {
             purpose: Purpose::Answer,
             site: query.site.listed().map(str::to_owned),
             filters: query.filters.clone(),
@@ -101,6 +102,23 @@ impl ColdRequest {
             sought_pages: if has_known_hashes { query.sought_pages.clone() } else { Vec::new() },
             hidden: query.corrections.hidden().to_vec(),
             joined: Some(query.corrections.clone()).filter(Corrections::has_moves),
+        };
+        if query.date_fields().next().is_some() {
+            request.leave_dates_to_scan();
+        }
+        request
+    }
+
+    /// Asks for rows by their time of publication, from which the scan of these rows derives its fields.
+    fn leave_dates_to_scan(&mut self) {
+        let published_at = Field::Dimension(Fact::PublishedAt.name().to_owned());
+        self.filters.retain(|filter| !matches!(filter.field, Field::Date(_)));
+        self.group_by.retain(|field| field.dimension() != published_at.dimension());
+        self.group_by.push(published_at);
+        // The totals of one field have only numbers of visitors, which overlap. A second field rules them out.
+        if self.measures.iter().any(|measure| measure.aggregate.reads_visitors()) {
+            let field = Field::Dimension(KIND_FIELD.to_owned());
+            self.filters.push(Filter { field, predicate: Predicate::Prefix(String::new()) });
         }
     }
 
@@ -192,19 +210,27 @@ fn divide(query: &Query, span: Span, spans: &mut Vec<Span>) {
     let steps = query.steps_of(span.first);
     // When clocks are set back, two buckets are compared with the same one.
     let is_fine = query.granularity == Granularity::FiveMinutes && steps != [None, None];
-    if span.first < span.last && (is_cut || is_fine || steps != query.steps_of(span.last)) {
+    let day = day_of_ages(query, span.first);
+    let is_alike = |bucket| query.steps_of(bucket) == steps && day_of_ages(query, bucket) == day;
+    if span.first < span.last && (is_cut || is_fine || !is_alike(span.last)) {
         let buckets = (span.last.as_unix_seconds() - span.first.as_unix_seconds()) / BUCKET_SECONDS;
         let middle = after_buckets(span.first, buckets / 2).unwrap_or(span.first);
         divide(query, Span { last: middle, ..span }, spans);
         divide(query, Span { first: middle.next(), ..span }, spans);
     } else if steps != [None, None] {
         match spans.last_mut() {
-            Some(before) if before.last.next() == span.first && query.steps_of(before.first) == steps => {
+            Some(before) if before.last.next() == span.first && is_alike(before.first) => {
                 before.last = span.last
             }
             _ => spans.push(span),
         }
     }
+}
+
+/// Returns the date of a bucket if the query needs the ages of stories, which change at midnight.
+fn day_of_ages(query: &Query, bucket: BucketStart) -> Option<i64> {
+    let has_ages = query.date_fields().any(DateField::depends_on_day);
+    has_ages.then(|| query.calendar.timezone.date(bucket.time()))
 }
 
 #[cfg(test)]

@@ -270,6 +270,7 @@ impl GroupSearch<'_> {
                 EventField::Query(Field::Dimension(name)) => {
                     self.retain_dimension(name, predicate, &mut rows)?;
                 }
+                EventField::Query(Field::Date(_)) => unreachable!("a search has no derived fields"),
             }
         }
         let mut times = self.integers(TableColumn::Time, &rows)?.into_iter().map(|time| time as i64);

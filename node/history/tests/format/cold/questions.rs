@@ -173,6 +173,7 @@ pub(super) fn plain_loop(world: &World, query: &Query, identity: impl Fn(&TestEv
         let text = |field: &Field| match field {
             Field::Site => event.site.clone(),
             Field::Url => event.url.clone(),
+            Field::Date(_) => unreachable!("no question has a derived field"),
             Field::Dimension(name) if name == KIND_FIELD => event.kind.to_owned(),
             Field::Dimension(name) => event.dimensions.get(name.as_str()).cloned().unwrap_or_default(),
         };

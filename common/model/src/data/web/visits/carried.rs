@@ -117,6 +117,7 @@ impl CarriedVisit {
         out.bytes(&self.last_view.0);
         if let Some(visit) = &self.visit {
             visit.origin.details.pack(&mut out);
+            out.text(&visit.headline);
         }
         self.history.pack(&mut out);
         out.finish()
@@ -138,7 +139,9 @@ impl CarriedVisit {
             history: DeviceHistory::default(),
         };
         if let Some(visit) = &mut state.visit {
-            Arc::make_mut(visit).origin.details = LinkDetails::unpack(&mut input);
+            let visit = Arc::make_mut(visit);
+            visit.origin.details = LinkDetails::unpack(&mut input);
+            visit.headline = input.text().unwrap_or_default();
         }
         state.history = DeviceHistory::unpack(&mut input).unwrap_or_default();
         Some(state)
@@ -170,7 +173,9 @@ impl CarriedVisit {
         if session.follows_gap {
             self.recent_story = Bytes::new();
             if let Some(visit) = &mut self.visit {
-                Arc::make_mut(visit).story = LastStory::Unknown;
+                let visit = Arc::make_mut(visit);
+                visit.story = LastStory::Unknown;
+                visit.headline = Bytes::new();
             }
         }
     }

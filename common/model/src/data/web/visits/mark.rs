@@ -33,7 +33,8 @@ const OF_VISIT: [&str; 18] = [
 ];
 
 /// Dimensions of a single view by which exits and bounces are listed. Devices store the positions, so only append.
-const OF_VIEW: [&str; 7] = ["author", "section", "tag", "channel", "source", "campaign", "referrer"];
+const OF_VIEW: [&str; 9] =
+    ["author", "section", "tag", "channel", "source", "campaign", "referrer", "published_at", "story_length"];
 /// They must fit into a cookie.
 const MAX_CARRIED_BYTES: usize = 512;
 

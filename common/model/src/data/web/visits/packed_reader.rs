@@ -58,7 +58,9 @@ impl PackedReader {
         visit.origin.details = LinkDetails::unpack(&mut input);
         if let Some(page) = &mut page {
             page.link.origin.details = LinkDetails::unpack(&mut input);
+            page.headline = input.text().unwrap_or_default();
         }
+        visit.headline = input.text().unwrap_or_default();
         Some(Stop { time_ms, last_ms, page: page.map(Arc::new), visit: Arc::new(visit), recent_story })
     }
 
@@ -162,6 +164,8 @@ impl Stop {
         self.visit.origin.details.pack(out);
         if let Some(page) = &self.page {
             page.link.origin.details.pack(out);
+            out.text(&page.headline);
         }
+        out.text(&self.visit.headline);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::details::{self, DIRECT, LinkDetails};
 use super::pack::{Packer, Unpacker};
-use super::{dimension, is_view};
+use super::{VISIT_HEADLINE, dimension, is_view};
 use crate::data::events::event::{MAX_DIMENSION_BYTES, OTHER_REQUEST};
 use crate::data::schema::PREVIOUS_URL;
 use crate::data::web::canonical::{self, KeepParams};
@@ -28,14 +28,8 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Copies source and campaign, so that no buffer of a post or log stays alive.
     fn from_dimensions(event: &v1::Event) -> Self {
-        // Nodes ignore a longer value, and each later event of the visit would copy it.
-        let [source, campaign] = ["source", "campaign"].map(|name| {
-            let value = dimension(event, name)
-                .filter(|value| value.len() <= MAX_DIMENSION_BYTES && str::from_utf8(value).is_ok());
-            value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
-        });
+        let [source, campaign] = ["source", "campaign"].map(|name| copied_dimension(event, name));
         Self { source, campaign, details: LinkDetails::default() }
     }
 
@@ -126,6 +120,8 @@ pub struct Page {
     pub is_story: Option<bool>,
     /// Link that led to the page.
     pub link: Link,
+    /// Tested headline of that link. Not part of [`pack`](Self::pack): each form has it at its end.
+    pub(super) headline: Bytes,
 }
 
 impl Page {
@@ -139,6 +135,7 @@ impl Page {
             url: page_url(event),
             is_story: Some(is_on_story(event)),
             link: link(),
+            headline: copied_dimension(event, VISIT_HEADLINE),
         })
     }
 
@@ -167,8 +164,17 @@ impl Page {
                 place: if input.flag()? { LinkPlace::Outside } else { LinkPlace::SameHost },
                 from: input.number()? as u32,
             },
+            headline: Bytes::new(),
         })
     }
+}
+
+/// Copies a value, so that no buffer of a post or log stays alive.
+fn copied_dimension(event: &v1::Event, name: &str) -> Bytes {
+    // Nodes ignore a longer value, and each later event of the visit would copy it.
+    let value = dimension(event, name)
+        .filter(|value| value.len() <= MAX_DIMENSION_BYTES && str::from_utf8(value).is_ok());
+    value.map_or_else(Bytes::new, |value| Bytes::copy_from_slice(value))
 }
 
 pub(super) fn url_hash(url: &[u8]) -> u32 {

@@ -50,7 +50,7 @@ impl Stop {
     fn before_it(&self) -> Self {
         let story = if self.visit.views <= 1 { LastStory::NoStory } else { LastStory::Unknown };
         Self {
-            visit: Arc::new(Visit { story, ..Visit::clone(&self.visit) }),
+            visit: Arc::new(Visit { story, headline: Bytes::new(), ..Visit::clone(&self.visit) }),
             recent_story: Bytes::new(),
             ..self.clone()
         }

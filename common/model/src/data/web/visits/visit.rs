@@ -4,7 +4,9 @@
 
 use super::pack::{Packer, Unpacker};
 use super::page::{Link, LinkPlace, Origin, Page, own_story};
-use super::{VISIT_CAMPAIGN, VISIT_ENTRY, VISIT_SOURCE, VISIT_STORY, add_dimension, fits_dimension};
+use super::{
+    VISIT_CAMPAIGN, VISIT_ENTRY, VISIT_HEADLINE, VISIT_SOURCE, VISIT_STORY, add_dimension, fits_dimension,
+};
 use bytes::Bytes;
 use tidemark_proto::v1;
 
@@ -30,6 +32,8 @@ pub(super) struct Visit {
     pub(super) entry: Bytes,
     pub(super) page: Bytes,
     pub(super) story: LastStory,
+    /// Tested headline that led to the last story. Not part of [`pack`](Self::pack): each form has it at its end.
+    pub(super) headline: Bytes,
 }
 
 impl Visit {
@@ -47,12 +51,20 @@ impl Visit {
         }
         visit.views = visit.views.saturating_add(1);
         visit.page = page.url.clone();
+        let opens_other_story = page.is_story != Some(false) && !visit.has_story(&page.url);
+        if opens_other_story || !page.headline.is_empty() {
+            visit.headline = page.headline.clone();
+        }
         match page.is_story {
             Some(true) => visit.story = LastStory::Url(page.url.clone()),
             Some(false) => {}
             None => visit.story = LastStory::Unknown,
         }
         visit
+    }
+
+    fn has_story(&self, url: &Bytes) -> bool {
+        matches!(&self.story, LastStory::Url(last) if last == url)
     }
 
     fn gives_way_to(&self, link: &Link) -> bool {
@@ -76,13 +88,18 @@ impl Visit {
         if self.views > 0 {
             let before = before.filter(|_| self.began_before(page));
             self.label_with(event, before.map_or(&LastStory::NoStory, |visit| &visit.story));
+            add_dimension(event, VISIT_HEADLINE, &self.headline);
         }
     }
 
     /// Labels an event after the visit's latest page.
     pub(super) fn label(&self, event: &mut v1::Event) {
-        let own = own_story(event).map(LastStory::Url);
-        self.label_with(event, own.as_ref().unwrap_or(&self.story));
+        let own = own_story(event);
+        let is_of_last_story = own.as_ref().is_none_or(|url| self.has_story(url));
+        self.label_with(event, own.map(LastStory::Url).as_ref().unwrap_or(&self.story));
+        if is_of_last_story {
+            add_dimension(event, VISIT_HEADLINE, &self.headline);
+        }
     }
 
     fn label_with(&self, event: &mut v1::Event, story: &LastStory) {
@@ -125,6 +142,7 @@ impl Visit {
                 1 => LastStory::NoStory,
                 _ => LastStory::Url(input.text()?),
             },
+            headline: Bytes::new(),
         })
     }
 }
