@@ -133,7 +133,7 @@ test.describe("a news site", () => {
       await expect(label(page, 1)).toHaveText("101 · 49.5%");
       await expect(label(page, 2)).toHaveText("▼ 10 · 5%");
       await expect(label(page, 4)).toHaveText("▲ 50 · 25%");
-      await expect(page.locator("#tidemark-overlay a")).toHaveText(["A <b>whale</b> in the harbour"]);
+      await expect(page.locator("#tidemark-overlay aside a")).toHaveText(["A <b>whale</b> in the harbour"]);
       await expect(label(page, 5)).toHaveText("▼ 0");
       await expect(page.getByText(/for its place:/)).toHaveText([
         "Strong for its place: Story 4",
@@ -231,7 +231,7 @@ test.describe("a news site", () => {
       missing,
     );
     const page = await openOverlay(dashboard);
-    await expect(page.locator("#tidemark-overlay a")).toHaveText(["/kept"]);
+    await expect(page.locator("#tidemark-overlay aside a")).toHaveText(["/kept"]);
     await expect(label(page, 1)).toHaveText("7");
     await page.context().close();
   });

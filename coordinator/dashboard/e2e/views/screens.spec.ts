@@ -80,8 +80,9 @@ test("each view asks for all its numbers at once, and no column moves while they
   await page.addInitScript(watchColumns);
   for (const view of Object.keys(VIEWS) as (keyof typeof VIEWS)[]) {
     await open(page, view);
-    // The lists of notes and goals are polled. The single query is that for the site's time zone.
-    const asked = calls.splice(0).filter((call) => call !== (view.includes("goals") ? "v1/goals" : "v1/notes"));
+    // The lists of notes, goals and headline tests are polled. The single query is that for the site's time zone.
+    const polled = [view.includes("goals") ? "v1/goals" : "v1/notes", /^view=(url|links)/.test(view) && "v1/headline"];
+    const asked = calls.splice(0).filter((call) => !polled.includes(call));
     await page.goto("about:blank");
     calls.length = 0;
     expect(asked.sort(), view).toEqual(
