@@ -80,13 +80,14 @@ fn every_serial_test_waits_for_its_turn() {
 
 #[test]
 fn a_module_of_the_coordinator_uses_only_those_below_it() {
-    const TOP_DOWN: [&str; 12] = [
+    const TOP_DOWN: [&str; 13] = [
         "config",
         "api",
         "check",
         "live",
         "health",
         "events",
+        "headline_judge",
         "screen",
         "query",
         "cluster",
