@@ -36,7 +36,8 @@ function row(page: Page, site: string): Locator {
 }
 
 test.beforeAll(async () => {
-  cluster = await TestCluster.single(...AT_NOON, "--accept-late", "30d");
+  // On a busy machine, a debug build needs more than the default time for the goals of all sites.
+  cluster = await TestCluster.single(...AT_NOON, "--accept-late", "30d", "--query-timeout", "1min");
   await cluster.send([
     ...OTHERS.flatMap((site) => [12, 8, 5, 1, 0].flatMap((daysAgo) => views(site, daysAgo, 2))),
     ...[LARGE, IMPORTED].flatMap((site) => [...views(site, 3, 20), ...views(site, 1, 1), ...views(site, 0, 1)]),
@@ -89,7 +90,7 @@ test("a row has its readers, curve, trend and imported days, even if 350 sites l
   await expect.soft(row(page, LARGE).getByTestId("readers")).toHaveText("1");
   await expect.soft(row(page, IMPORTED)).toContainText("52, 30 imported");
   await expect.soft(row(page, IMPORTED).getByTitle("51, and 17 a week before")).toBeVisible();
-  await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveCount(0);
+  await expect(page.getByTestId(/^(error|gap|partial)$/)).toHaveText([]);
 
   await page.goto(cluster.url("/?view=sites&range=30d"));
   await expect.soft(row(page, LARGE).getByRole("img")).toHaveAttribute("aria-label", "Highest 20, latest 1");
