@@ -5,7 +5,7 @@
 import { run } from "./tracker.js";
 
 const MAX_WAITING_CALLS = 100;
-const FACTS = /** @type {const} */ (["title", "author", "section", "tags", "published", "status"]);
+const FACTS = /** @type {const} */ (["title", "author", "section", "tags", "published", "words", "status"]);
 
 /**
  * The tracker keeps this object, and reads the facts from it for each view.

@@ -13,6 +13,8 @@ export interface Page {
   status?: number;
   /** Time of publication. A text has the form of RFC 3339. */
   published?: string | Date;
+  /** Number of words of the story. */
+  words?: number;
 }
 
 /** Settings of the tracker. */
