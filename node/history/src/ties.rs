@@ -1,7 +1,8 @@
-//! The store as the third party of a cluster of two nodes.
+//! Lets the store break a tie between the two nodes of a cluster, when they vote on an order.
 //!
-//! A node that has lost its only peer cannot tell a dead peer from a broken link. If it waited, one failure would stop all orders. If it went on,
-//! both nodes could count a copy of the same order. So it first creates `ties/<contest>` with its name, and only the creator goes on.
+//! A node that has lost its only peer cannot tell a dead peer from a broken link. If it waited for the peer, one failure would stop all orders. If it
+//! went on, both nodes could count a copy of the same order. So the node first tries to create the object `ties/<contest>` with its own name in it.
+//! The store lets only one node create that object, and only this node decides the contest.
 
 use crate::store::{CreateOutcome, ObjectInfo, Store, StoreError};
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use tidemark_model::data::blocks::order::BallotBox;
 use tidemark_model::data::time::EventTime;
 
 pub(crate) const FOLDER: &str = "ties";
-/// Far longer than senders repeat an order.
+/// Time for which a tie stays in the store. It is far longer than any sender retries an order.
 const KEEP: Duration = Duration::from_secs(30 * 86_400);
 
 /// Returns true if this node may decide a contest without its peer. Retries are idempotent.

@@ -1,13 +1,14 @@
 //! Remembers the outcome of each order for as long as the raw events of its day are kept.
 //!
-//! The owners of a shard know the votes of the last `accept_late`. Older votes are only in the coverage of commits and merged days. Each node
-//! reads these once, in the background, and keeps their [`Outcomes`]. So its start does not wait for them, and an order needs no request to the store.
+//! A buyer may open the thank-you page again after a week, and that copy of the order must not count. But the owners of a shard know only the votes
+//! of the last `accept_late`. Older votes are only in the store, in the coverage of commits and merged days. Each node reads that coverage once, and
+//! keeps its [`Outcomes`] in memory, so an order needs no request to the store. The node reads in the background, so its start does not wait.
 //!
-//! A copy whose own time is older than that period needs the outcomes of its day as well. They are loaded on demand, so an import of old
-//! orders can be repeated at any time.
+//! If a copy's own time is older than `keep_raw`, the node also loads the outcomes of that day, on demand. So an import of old orders can be repeated
+//! at any time.
 //!
-//! Invariant: an order is accepted only after all days that it needs were read once. A day may lag behind the newest commits by some seconds,
-//! because the owners still know their votes.
+//! Invariant: the node accepts an order only after it has read all days that the order needs. The outcomes of a day may lag some seconds behind the
+//! newest commits. That is safe, because the owners still know the votes in those commits.
 
 use super::committed_blocks::{new_commits, replaces_unread_commits};
 use super::history::{HistoryError, NodeHistory};
@@ -23,9 +24,10 @@ use tidemark_server::work;
 use tokio::time::{Instant, sleep};
 
 const CATCH_UP_EVERY: Duration = Duration::from_secs(10);
-/// Time for which a day that was loaded on demand stays. A sender whose batch needs many such days must find them again when it retries.
+/// Time for which a day that was loaded on demand stays in memory. A batch that needs many such days may time out while they load, and its retry must
+/// find the loaded ones still there.
 const KEEP_ASKED_DAY: Duration = Duration::from_secs(300);
-/// The outcomes take at most one part in this many of the memory budget.
+/// The outcomes may take the node's memory budget divided by this number.
 const BUDGET_DIVISOR: u64 = 4;
 
 pub(crate) struct PastOrders {
@@ -117,7 +119,7 @@ impl PastOrders {
         Ok(outcomes)
     }
 
-    /// Adds the records that a day has got since it was last read, and returns its outcomes.
+    /// Reads the commits and replacements that a day has gained since it was last read, and returns all outcomes of the day.
     async fn read(&self, day: DayStart) -> Result<Arc<Outcomes>, HistoryError> {
         let _reading = self.reading.lock().await;
         let committed = self.history.committed();

@@ -1,7 +1,8 @@
 //! Asks the other regions for their votes on orders.
 //!
-//! The copies of an order may reach two regions within the half second that an exchange takes. So a vote is written only in its own region,
-//! like any block, but read from all of them.
+//! A buyer's page may report an order in Europe while the shop's server reports it in America. Regions take about half a second to exchange their
+//! blocks, so each of them could let its own copy win. To prevent that, a node writes a vote only in its own region, like any block, but reads the
+//! votes of all regions.
 
 use super::{Exchange, OtherRegion};
 use futures::future::try_join_all;
@@ -19,10 +20,10 @@ impl Exchange {
         !self.others.is_empty() && !self.bindings.is_bound(site)
     }
 
-    /// Returns the reply of each region that is not given up.
+    /// Returns the votes that each other region has in these contests. Skips an unreachable region that an operator has given up.
     ///
     /// # Errors
-    /// The reason for which orders must wait.
+    /// If any other region does not answer. The text says why orders must wait.
     pub(crate) async fn find_votes(&self, contests: &v1::BlockSet) -> Result<Vec<v1::BlockSet>, String> {
         let calls: Vec<_> =
             self.others.iter().map(|region| region.find_votes(contests, self.node.router.timeout)).collect();
@@ -55,7 +56,8 @@ impl OtherRegion {
             .await
             .unwrap_or_else(|_| Err(Status::deadline_exceeded("no reply in time")));
         if !outcome.as_ref().is_ok_and(|reply| reply.get_ref().incomplete.is_empty()) {
-            // Many calls fail together, and must not turn the whole way round.
+            // The next call goes to the region's next node. Many concurrent calls fail together, and if each of them added one to the turn, it could
+            // come back to the node that has failed. So they all set the same value.
             self.turn.fetch_max(turn + 1, Ordering::Relaxed);
         }
         match outcome {

@@ -15,7 +15,7 @@ const EVENTS_WITH_TIME: u64 = 1 << 32;
 pub(crate) const EVENTS_WITHOUT_TIME: u64 = 2 << 32;
 const ORDERS: u64 = 3 << 32;
 const ORDER_RECORDS: u64 = 4 << 32;
-/// Each contest among the copies of an order has a producer, whose sequence numbers are the votes.
+/// Bit that marks the producers of votes. Each contest among the copies of an order has its own producer, whose sequence numbers are the votes.
 const VOTES: u64 = 1 << 63;
 
 /// Producer and sequence number that are derived from a key or id. The shard follows from the events.
@@ -52,7 +52,8 @@ impl DerivedId {
         Self::for_contest(seq, 0)
     }
 
-    /// Returns the identity of the winner of a contest among the copies of the order with this number. Contest 0 is for the order itself.
+    /// Returns the identity under which the winner of a contest is stored. `order` is the sequence number of the order's own identity. Contest 0
+    /// decides on the order itself, and the others on additions such as a later amount.
     pub(super) fn for_contest(order: u64, contest: u64) -> Self {
         let seq = match contest {
             0 => order,
@@ -61,14 +62,14 @@ impl DerivedId {
         Self { producer: ProducerId::derived(ORDERS | (seq % PRODUCERS)), seq }
     }
 
-    /// Returns the identity of the record that a row has counted the order with this number.
+    /// Returns the identity of the block without events which records that a row has counted as the order with this sequence number.
     pub(super) const fn for_order_record(seq: u64) -> Self {
         Self { producer: ProducerId::derived(ORDER_RECORDS | (seq % PRODUCERS)), seq }
     }
 }
 
 impl ProducerId {
-    /// Returns the producer of the votes for the winner with this sequence number.
+    /// Returns the producer of the votes in the contest whose winner is stored with this sequence number.
     pub(super) const fn for_votes(winner: u64) -> Self {
         Self::derived(VOTES | winner)
     }
@@ -78,7 +79,7 @@ impl ProducerId {
         self.has_derived_ids() && self.as_u128() as u64 >= VOTES
     }
 
-    /// Returns true if the blocks of this producer record that a row has counted an order.
+    /// Returns true if each block of this producer records that a row has counted as an order.
     pub(super) const fn has_order_records(self) -> bool {
         self.has_derived_ids() && self.as_u128() as u64 / PRODUCERS == ORDER_RECORDS / PRODUCERS
     }

@@ -180,7 +180,7 @@ impl BlockSender {
         }
     }
 
-    /// Orders wait for their votes, and the stream must not.
+    /// Accepts orders in a task of their own. Voting takes several round trips, and the other blocks of the stream must not wait for it.
     fn answer_orders(&self, mut orders: Vec<AdmittedOrder>, slot: Arc<OwnedSemaphorePermit>) {
         let inner = Arc::clone(&self.inner);
         let stream = self.acks.clone();

@@ -1,7 +1,12 @@
-//! Accepts orders: reads and writes their votes until each copy is stored, a duplicate, or refused for a retry.
+//! Accepts orders. The node reads and writes votes until each copy of an order is stored, is found to be a duplicate, or is refused for a retry.
 //!
-//! `tidemark_model::data::blocks::order` explains the votes, and decides each step. The copies that arrived together take their steps together, so a
-//! thousand orders need as many calls and syncs as one.
+//! `tidemark_model::data::blocks::order` explains the votes and their terms, and decides each step. This module does the I/O:
+//!
+//! 1. It loads the outcomes of past days, and looks up the order that each refund belongs to.
+//! 2. It searches for orders that are stored without a last vote.
+//! 3. It reads the votes, asks each copy for its next step, and writes the blocks of that step. It repeats this until all copies are done.
+//!
+//! Copies that arrived together take their steps together. So a thousand orders need no more calls and syncs than a single one.
 
 use super::identities::{Lookup, unchecked};
 use super::votes::{Contests, Votes};
@@ -21,25 +26,28 @@ use tidemark_server::access::Caller;
 use tidemark_server::log_throttle::LogThrottle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Identities in one search for orders without a vote. Each order has two for each shard.
+/// Largest number of identities in one search for orders without a vote. Each order has two possible identities in each shard.
 const IDS_AT_ONCE: usize = 32_768;
-/// Pause of copies whose winners another node is storing.
+/// Pause before the votes are read again, while copies wait for another node to store their winners.
 const PAUSE: Duration = Duration::from_millis(25);
-/// Steps after which a copy is refused, so that its sender waits in place of the node. Most take three or four.
+/// Number of steps after which the node refuses a copy, so that the copy waits at its sender and not in the node. Most copies take three or four
+/// steps.
 const MAX_STEPS: usize = 32;
-/// Time after which a copy takes the place of a winner that was never stored. The winner's sender retries sooner, unless it is gone.
+/// Time after which a waiting copy stands in for a winner that was never stored. The winner's sender retries sooner than this, unless it is gone.
 const OVERDUE_AFTER: Duration = Duration::from_secs(30);
-/// Limit of [`WaitingOrders`]. Most entries are then of orders that ended at other nodes, and the rest begin their wait again.
+/// Number of entries at which [`WaitingOrders`] is cleared. By then, most entries belong to orders that other nodes have finished. The copies that
+/// still wait merely begin their wait again.
 const MAX_WAITING: usize = 65_536;
 
 pub(super) struct AdmittedOrder {
     pub(super) copy: OrderCopy,
-    /// Identities under which the block may be stored as a plain one, with its producer's number. A spool may hold such a delivered block.
+    /// Identities that the block has if it was stored as a plain block, under its producer's own sequence number and without a vote. A spool can
+    /// still contain a block that was delivered in this way, and sends it again.
     pub(super) numbered: Vec<BlockId>,
     pub(super) permit: Permit,
 }
 
-/// Contests whose winner this node has waited for.
+/// Contests in which this node has waited for a winner to be stored, each with the start of the wait. A wait spans several retries of the sender.
 #[derive(Default)]
 pub(crate) struct WaitingOrders {
     since: Mutex<BTreeMap<BallotBox, Instant>>,
@@ -47,7 +55,7 @@ pub(crate) struct WaitingOrders {
 }
 
 impl WaitingOrders {
-    /// Notes a wait. Returns true if the winner is overdue.
+    /// Notes that a copy waits for the winner of this contest. Returns true if that winner is overdue.
     fn wait(&self, contest: BallotBox) -> bool {
         let mut since = self.since.lock();
         if since.len() >= MAX_WAITING {
@@ -64,10 +72,10 @@ impl WaitingOrders {
 /// A copy of an order, with what the node has found out about it so far.
 struct Voter {
     order: AdmittedOrder,
-    /// Identities under which other copies were found.
+    /// Identities under which the node has found this order stored.
     stored: Vec<BlockId>,
     is_overdue: bool,
-    /// Set once the copy has its outcome.
+    /// Reply to the sender. It is set once the copy is stored, is a duplicate, or is refused.
     ack: Option<v1::BlockAck>,
 }
 
@@ -76,7 +84,8 @@ impl Voter {
         self.ack = Some(refuse(self.order.copy.sent(), refusal.clone()));
     }
 
-    /// The sender knows the block by the identity that it gave, and as one event. A correction has two.
+    /// Sets the reply from the acknowledgement of the stored block. The sender expects the identity that it has sent, and a count of one event. But
+    /// the stored block has a derived identity, and has two events if it is a correction.
     fn acknowledge(&mut self, ack: v1::BlockAck) {
         let v1::BlockAck { producer, shard, seq, .. } = empty_ack(self.order.copy.sent());
         self.ack = Some(v1::BlockAck {
@@ -103,7 +112,8 @@ enum Purpose {
 }
 
 impl Inner {
-    /// Replicates the blocks of a batch of rows. The other events count even if its orders must wait.
+    /// Replicates the blocks that were made from a batch of rows, and votes on the orders among them. The other events of the batch count even if its
+    /// orders are refused for a retry.
     ///
     /// # Errors
     /// The first refusal.
@@ -128,13 +138,14 @@ impl Inner {
         acks.iter_mut().find_map(|ack| ack.refused.take()).map_or(Ok(acks), Err)
     }
 
-    /// Returns an acknowledgement for each copy. Among the copies of one order, the first one votes first.
+    /// Takes each copy through its contests, and returns an acknowledgement or a refusal for each. If several copies belong to one order, the first
+    /// of them votes first.
     pub(super) async fn accept_orders(&self, orders: Vec<AdmittedOrder>) -> Vec<v1::BlockAck> {
         let mut voters: Vec<Voter> = orders
             .into_iter()
             .map(|order| Voter { order, stored: Vec::new(), is_overdue: false, ack: None })
             .collect();
-        // A refund looks for its order, which may have arrived together with it.
+        // Refunds go last, because a refund looks up its order, which may have arrived together with it.
         voters.sort_by_cached_key(|voter| voter.order.copy.is_plain_refund());
         let first_refund = voters.partition_point(|voter| !voter.order.copy.is_plain_refund());
         let (sales, refunds) = voters.split_at_mut(first_refund);
@@ -162,7 +173,7 @@ impl Inner {
         }
     }
 
-    /// Tells each plain refund the kind of the order that has its id.
+    /// Looks up the order that has the id of each plain refund, and notes the kind of that order in the refund.
     async fn find_refunded_orders(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
         let mut refunds = Vec::new();
         for voter in open(voters).filter(|voter| voter.order.copy.is_plain_refund()) {
@@ -180,7 +191,7 @@ impl Inner {
         }
     }
 
-    /// Gives each copy its outcome.
+    /// Reads and writes votes until each copy has its reply. A copy that is not done after [`MAX_STEPS`] is refused for a retry.
     async fn vote(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
         let mut won_ties = Contests::new();
         self.find_refunded_orders(voters, past).await;
@@ -200,7 +211,7 @@ impl Inner {
             while !writes.is_empty() {
                 writes = self.write(writes, &mut refused).await;
             }
-            // The next copy of such an order would wait for the same owner.
+            // If an owner has refused a write for now, the other copies in that contest are refused too. They would only wait for the same owner.
             for voter in open(voters) {
                 if let Some(refusal) = refused.get(&voter.order.copy.ballot_box()) {
                     voter.refuse(refusal);
@@ -215,17 +226,18 @@ impl Inner {
         }
     }
 
-    /// Takes one step with each open copy. Returns the writes, and true if a copy waits for another node.
+    /// Decides the next step of each copy that has no reply yet. Returns the blocks to write, and true if any copy waits for another node.
     fn decide<'a>(&self, voters: &'a mut [Voter], votes: &Votes) -> (Vec<Write<'a>>, bool) {
         let mut writes = Vec::new();
         let mut has_waiting = false;
-        // Further copies of an order follow the first one, so that they do not race it.
+        // Only one copy in each contest writes in a step. The others skip the step, so that the copies of one batch do not race each other.
         let mut busy = BTreeSet::new();
         for voter in open(voters) {
             let contest = voter.order.copy.ballot_box();
             let step = match votes.get(contest) {
                 Ok(_) if busy.contains(&contest) => continue,
-                // If that region is lost now, this copy is the only one.
+                // The winner is stored only in another region so far. If the node acknowledged this copy and that region were then lost, the order
+                // would be gone. So the copy waits for the winner to arrive.
                 Ok(_) if votes.closed_elsewhere.contains(&contest) && !voter.is_overdue => Step::Wait,
                 Ok(known) => voter.order.copy.next(known, &voter.stored, voter.is_overdue, self.clock.now()),
                 Err(reason) => {
@@ -239,7 +251,8 @@ impl Inner {
                     writes.push(Write { voter, blocks: vec![vote], purpose: Purpose::Vote });
                 }
                 Step::Store { blocks, then } => {
-                    // Plain rows do not depend on each other, and an import may have many with one id.
+                    // A row that is stored as it was sent does not make the other copies skip the step. Such rows do not depend on each other, and an
+                    // import may have many of them with one id.
                     busy.extend(
                         (blocks[..] != *std::slice::from_ref(voter.order.copy.sent())).then_some(contest),
                     );
@@ -262,7 +275,8 @@ impl Inner {
         (writes, has_waiting)
     }
 
-    /// Replicates the blocks of one step. Returns the votes that follow stored events.
+    /// Replicates the blocks of one step. Returns the last votes, which may be written now that their events are stored. Adds a contest to `refused`
+    /// if one of its writes was refused for a retry.
     async fn write<'a>(
         &self,
         writes: Vec<Write<'a>>,
@@ -295,7 +309,10 @@ impl Inner {
         next
     }
 
-    /// Searches all shards for orders that are stored without a vote. Once no journal can have any, that takes no call.
+    /// Searches all shards for orders that are stored without a last vote.
+    ///
+    /// The node asks the owners only while their journals may still have orders that were stored without any vote. Otherwise it looks only at the
+    /// commits and outcomes in its own memory, which takes no call.
     async fn find_unvoted(&self, voters: &mut [Voter], past: &[Arc<Outcomes>]) {
         let since = self.clock.now().minus(self.rules.times.accept_late);
         let is_recent = self.acceptance.scopes().has_unvoted_since(since);
@@ -313,7 +330,7 @@ impl Inner {
         }
     }
 
-    /// Asks the shards of overdue winners if only their last vote is missing.
+    /// Asks the owners of each overdue winner's shard if they have its event. If they do, only the last vote is missing, and no stand-in is needed.
     async fn find_overdue(&self, voters: &mut [Voter]) {
         let mut searches = Vec::new();
         for voter in open(voters).filter(|voter| voter.is_overdue) {

@@ -1,7 +1,13 @@
-//! Reads the votes on orders, from their owners and from other regions.
+//! Reads the votes on orders, from the owners of their shards and from other regions.
 //!
-//! A copy wins by finding no rival, so a read must find each vote that was acknowledged before it began. All present owners of its shard must
-//! answer, one of them must be complete, and each other region must do the same. In any doubt the copy waits at its sender.
+//! A copy wins if it finds no rival. So a read must find every vote that was acknowledged before the read began, or two copies could win. The node
+//! trusts a read only if all of this holds:
+//!
+//! * All present owners of the contest's shard have answered.
+//! * At least one of these owners is complete, which means that it can show that it has all acknowledged blocks of the shard.
+//! * Each other region that may accept the site has read its own votes under the same rules.
+//!
+//! Otherwise the contest is *in doubt*. The node then refuses the copy, and its sender retries later.
 
 use super::Inner;
 use crate::api::grpc::acceptance::{read_blocks, write_blocks};
@@ -18,24 +24,24 @@ use tidemark_model::data::blocks::order::{BallotBox, Outcomes};
 use tidemark_proto::v1;
 use tokio::time::timeout;
 
-/// Concurrent requests to the store.
+/// Number of concurrent requests to the store when the node breaks ties.
 const TIES_AT_ONCE: usize = 32;
 
 pub(super) type Contests = BTreeSet<BallotBox>;
 
-/// Result of one read.
+/// Result of one read of the votes of several contests.
 #[derive(Default)]
 pub(super) struct Votes {
-    /// Has each asked shard.
+    /// Blocks that the read has found. Each shard that was asked has an entry, even if it has no votes.
     by_shard: CoverageByShard,
-    /// Contests that may have further votes, with the reason.
+    /// Contests in which the read may have missed a vote, each with the reason.
     doubts: BTreeMap<BallotBox, String>,
     /// Contests whose winner is stored in another region, and has not arrived here yet.
     pub(super) closed_elsewhere: Contests,
 }
 
 impl Votes {
-    /// Returns blocks among which are all votes of a contest.
+    /// Returns a coverage that includes all votes of a contest. If the contest is in doubt, returns the reason as the error.
     pub(super) fn get(&self, contest: BallotBox) -> Result<&Coverage, &str> {
         self.doubts.get(&contest).map_or(Ok(&self.by_shard[&contest.shard]), |reason| Err(reason))
     }
@@ -61,7 +67,10 @@ impl Votes {
 }
 
 impl Inner {
-    /// Reads the votes of this region, for copies that take part in these contests. `won_ties` keeps the store's verdicts for the next read.
+    /// Reads the votes that this region has in these contests.
+    ///
+    /// A node that has lost its only peer may decide a contest only if the store allows it (see [`break_tie`]). `won_ties` remembers the contests for
+    /// which the store has done so, so that the next read need not ask again.
     pub(super) async fn read_votes(
         &self,
         contests: &Contests,
@@ -81,7 +90,8 @@ impl Inner {
         votes
     }
 
-    /// Adds the votes of all other regions.
+    /// Adds the votes of all other regions, for the contests that this region has not closed. If a region cannot give all its votes, these contests
+    /// are in doubt.
     pub(super) async fn add_foreign_votes(&self, votes: &mut Votes, contests: &Contests) {
         let asked = votes.undecided(contests);
         if asked.is_empty() {
@@ -107,13 +117,13 @@ impl Inner {
             asked.into_iter().filter(|contest| contest.is_closed(&votes.by_shard[&contest.shard])).collect();
     }
 
-    /// Reads the votes of this region for another one.
+    /// Answers another region that asks for the votes of this one. Each producer in `asked` stands for one contest.
     pub(in crate::api::grpc) async fn reply_with_votes(&self, asked: &CoverageByShard) -> v1::BlockSet {
         let mut contests = Contests::new();
         for (&shard, blocks) in asked {
             contests.extend(blocks.producers().map(|producer| BallotBox { shard, producer }));
         }
-        // The other region has the commits of past days itself.
+        // The reply leaves out the outcomes of past days, because the other region has the commits of those days itself.
         let votes = self.read_votes(&contests, &[], &mut Contests::new()).await;
         let incomplete = votes.doubts.keys().map(|contest| contest.shard.get()).collect();
         v1::BlockSet { incomplete, ..write_blocks(&votes.by_shard, self.rules.shards) }
@@ -157,7 +167,7 @@ impl Inner {
         votes
     }
 
-    /// Returns those of these contests that the missing peer cannot decide.
+    /// Asks the store which of these contests this node may decide alone, and returns them. The missing peer can then no longer decide them.
     async fn break_ties(&self, contests: Contests) -> Contests {
         let store = self.history.store();
         let mut outcomes = stream::iter(contests)
@@ -171,7 +181,7 @@ impl Inner {
     }
 }
 
-/// Returns all blocks that can be votes of these contests.
+/// Returns the set of blocks to ask an owner for: every sequence number of each contest's producer.
 fn all_blocks(contests: &Contests) -> CoverageByShard {
     let mut blocks = CoverageByShard::new();
     for contest in contests {

@@ -1,8 +1,19 @@
-//! The facts that a copy of an order states in its votes, and its fate if another copy wins.
+//! Claims, which summarize a copy of an order in its votes, and the rules for a copy that loses.
 //!
-//! A loser never sees the winner's event, which is in another shard or in the store. So a claim has all that the loser needs to tell if it is
-//! a mere duplicate. It is more than that if it has the only amount, is of another reader, refunds another amount, or came with a token and
-//! contradicts the winner.
+//! A losing copy never sees the winner's event, because that event is in another shard or in the store. It sees only the winner's claim. By comparing
+//! the two claims, the loser finds its [`Fate`]. Usually it is a duplicate. If it has something to add, it enters a further [`Contest`], so that this
+//! addition also counts only once:
+//!
+//! | the winner | the loser | next contest |
+//! | --- | --- | --- |
+//! | has no amount | has €9.90 | `Amount` |
+//! | has €1.00, and no token | has €9.90, and a token | `Correction` |
+//! | has an amount in yen, and no token | has €9.90, and a token | `Token` |
+//! | is a signup from Ann's page | is a signup from Bo's page | `Reader` |
+//! | is a signup from Ann's page | is a signup from the server, perhaps Ann's | `Twin` |
+//! | refunds €3 | refunds €5 | `Refund` |
+//!
+//! Anyone can post to an edge, so a copy without a token may be forged. The code calls the sender of such a copy a *stranger*.
 
 use super::vote::CLAIM_BITS;
 use crate::data::blocks::sharding::ShardCount;
@@ -14,34 +25,39 @@ const BUCKET_BITS: u32 = 10;
 const HASH_BITS: u32 = 32;
 const CURRENCY_BITS: u32 = 6;
 const _: () = assert!(6 + SHARD_BITS + BUCKET_BITS + HASH_BITS == CLAIM_BITS);
-/// Buckets that claims tell apart: three and a half days.
+/// Number of consecutive buckets that a claim can tell apart, which is three and a half days.
 const BUCKETS: i64 = 1 << BUCKET_BITS;
-/// Those of them that lie after the time of a copy: a little more than the default of `accept_late`.
+/// Number of buckets by which the winner is assumed to be at most later than another copy. These 50 hours are a little more than the default of
+/// `accept_late`.
 const LATER_BUCKETS: i64 = 600;
 const BUCKET_MS: i64 = BUCKET_SECONDS as i64 * 1_000;
-/// Amounts from here on are only hashes, which can be compared but not corrected.
+/// Smallest amount that does not fit into a claim. For such an amount, the claim has a hash that is at least this large. A loser can compare that
+/// hash with its own, but cannot take the amount back.
 pub(super) const HASHED_CENTS: u32 = 1 << (HASH_BITS - CURRENCY_BITS - 1);
 
-/// Stands for the amount of an order that is stored without a vote.
+/// Placeholder for the amount of an order that is stored without a vote.
 const UNKNOWN_AMOUNT: Detail = Detail::Amount { cents: HASHED_CENTS, currency: 0 };
 
-/// Summary of a copy.
+/// Summary of a copy, small enough to fit into the sequence number of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Claim {
-    /// Shard of its URL.
+    /// Shard of the copy's URL, in which the copy is stored if it wins.
     pub(super) shard: u32,
-    /// Last bits of the number of its bucket. Two owners that stored one order in different buckets could both commit it.
+    /// Low bits of the number of the copy's bucket. Every node that stores the winner must use this bucket. Commits detect a repeated block only
+    /// within one bucket, so two owners that had the order in different buckets could both commit it.
     pub(super) bucket: u16,
     pub(super) origin: Origin,
+    /// True if the sender of the copy has shown a token. The token of an edge does not count.
     pub(super) has_token: bool,
-    /// True if its time lies long before its arrival.
+    /// True if the time of the copy's event is long before the seal time of its block.
     pub(super) is_backdated: bool,
     pub(super) detail: Detail,
 }
 
+/// Path on which a copy has reached the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// A conversion that came as a row. Two such rows are duplicates only if their URL and time are equal too.
+    /// The copy is a conversion that came as a row. Two such rows are duplicates only if their URLs and times are equal, too.
     Row,
     /// A server has posted the copy to an edge, or it is an order that came as a row or from a client.
     Server,
@@ -49,44 +65,55 @@ pub(super) enum Origin {
     Page,
 }
 
+/// Amount of a copy or, for a conversion without one, its reader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Detail {
-    /// The copy has no amount, and stands for all readers.
+    /// The copy has no amount, and does not belong to a particular reader.
     None,
-    /// The copy has no amount, and stands only for the reader with this hash.
+    /// The copy is a conversion of the reader with this hash. Another sender may have a different hash for the same reader.
     Reader(u64),
-    /// The same, and the sender has named the visitor.
+    /// The copy is a conversion of a reader whom the sender has named as the visitor. Two different names are two different readers.
     NamedReader(u64),
-    /// The currency is a hash, or 0 if the copy names none.
+    /// The copy has an amount. `currency` is a short hash of the currency's code, or 0 if the copy names no currency.
     Amount { cents: u32, currency: u8 },
 }
 
-/// Question on which copies vote. Each copy begins with the first one.
+/// Question on which copies vote. Every copy begins in [`Contest::Order`], and can enter another contest only after that one has a winner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Contest {
-    /// The winner counts.
+    /// The winner counts as the order.
     Order,
-    /// The order counts without an amount, and the winner adds its own.
+    /// The order has counted without an amount. The winner adds its amount, as an event such as `amount:purchase`.
     Amount,
-    /// A post without a token has counted this amount, and the winner replaces it by its own.
+    /// A copy without a token has counted `cents`. The winner has a token. It adds its own amount, and takes `cents` back with a second event. If
+    /// `cents` is 0, the winner only adds the amount that the winner of [`Contest::Token`] lacked.
     Correction { cents: u32, has_currency: bool },
-    /// A post without a token has taken the id in a way that cannot be corrected, and the winner counts beside it.
+    /// A copy without a token has counted in a way that cannot be corrected, for example in another currency. The winner has a token, and counts as a
+    /// second order.
     Token,
-    /// A conversion has come in another way, whose sender may know the reader by another name. The winner is its copy, and does not count.
-    /// A copy that `is_known` to be of the same reader enters only so that no other reader is taken for the twin.
+    /// A conversion has counted, and this copy has come on another path, whose sender may know the same reader by another hash. The winner is taken
+    /// for the *twin* of the counted conversion, and does not count. Each origin has at most one twin.
+    ///
+    /// For example, Ann's page has reported a signup, and the server reports two signups with the same id. The first of these is taken for Ann's, and
+    /// the second one counts for another reader.
+    ///
+    /// `is_known` is true if the copy has the same reader as the counted conversion. Such a copy is a duplicate in any case. It enters only to fill
+    /// the twin's place, so that the signup of another reader is not taken for the twin.
     Twin { origin: Origin, is_known: bool },
-    /// Other readers have the same id, and the winner counts for this one.
+    /// A conversion with the same id has counted for another reader. The winner counts for the reader with this hash.
     Reader(u64),
-    /// A refund with the same id has another amount, and the winner counts as a further partial refund.
+    /// A refund with the same id has counted with another amount. The winner counts as a further partial refund of `cents`.
     Refund { cents: u32 },
 }
 
 /// Fate of a copy that has lost a contest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
+    /// The copy adds nothing, and is acknowledged as a duplicate.
     Duplicate,
+    /// The copy may have something to add, and votes again in this contest.
     Enters(Contest),
-    /// It is stored like any other row with an id.
+    /// The copy is stored like any other row with an id. Its shard drops it if it has the same URL and time as a counted row.
     PlainRow,
 }
 
@@ -118,7 +145,7 @@ impl Detail {
 }
 
 impl Contest {
-    /// Returns a number that is part of stored identities.
+    /// Returns the number from which the identities of this contest's votes and winner are derived. These are stored, so the numbers must not change.
     pub(super) const fn number(self) -> u64 {
         match self {
             Self::Order => 0,
@@ -133,7 +160,8 @@ impl Contest {
 }
 
 impl Claim {
-    /// Returns the claim of an order that is stored without a vote. Its token and amount are unknown, so later copies add nothing.
+    /// Returns a claim for an order that is stored, but has no votes. Its token and amount are unknown. The claim pretends that it had both, so that
+    /// later copies neither add an amount nor correct one.
     pub(super) const fn without_vote(shard: u32, bucket: u16, origin: Origin) -> Self {
         Self { shard, bucket, origin, has_token: true, is_backdated: false, detail: UNKNOWN_AMOUNT }
     }
@@ -142,22 +170,29 @@ impl Claim {
         matches!(self.detail, Detail::Amount { .. })
     }
 
-    /// Returns true if this copy can be stored for the other one as it is, apart from its time. A retry is such a copy.
+    /// Returns true if both copies have the same shard, origin and detail, as a retry and its first attempt do. This copy can then be stored at once
+    /// in place of the other, and only its time may have to change.
     pub(super) fn is_like(self, other: Self) -> bool {
         (self.shard, self.origin, self.detail) == (other.shard, other.origin, other.detail)
     }
 
-    /// Returns a time in the bucket of this claim: `near` itself, or the start of that bucket.
+    /// Returns a time in the bucket of this claim. The claim has only the low bits of the bucket's number, so the time `near` of another copy
+    /// supplies the rest. The result is `near` itself if it is in a bucket with these bits, and otherwise the start of the latest such bucket that is
+    /// plausible.
     pub(super) fn time_near(self, near: EventTime, now: EventTime) -> EventTime {
         if bucket_bits(near) == self.bucket {
             return near;
         }
-        // A sender's clock may be ahead.
+        // The bucket may be up to two buckets after `now`, because a sender's clock may be ahead.
         let latest = (near.as_unix_ms() / BUCKET_MS + LATER_BUCKETS).min(now.as_unix_ms() / BUCKET_MS + 2);
         EventTime::from_unix_ms((latest - (latest - i64::from(self.bucket)).rem_euclid(BUCKETS)) * BUCKET_MS)
     }
 
-    /// Returns the stored form. The greater claim wins a tie: one with an amount, and then that of a page, which has the visit.
+    /// Returns the claim as the number that votes contain. From the top, its bits are the form of the detail, the origin, the two flags, the shard,
+    /// the bucket, and the amount or reader.
+    ///
+    /// This order matters if two copies vote at the same time, because the greater claim leads in the first round. So a copy with an amount is
+    /// preferred, and after that a copy from a page, which knows the buyer's visit.
     pub(super) fn pack(self) -> u64 {
         let (form, hash): (u64, u64) = match self.detail {
             Detail::None => (0, 0),
@@ -198,7 +233,8 @@ impl Claim {
         }
     }
 
-    /// Returns the fate of this copy of a refund. The partial refunds of an order often all have its id, so the amount tells them apart.
+    /// Returns the fate of this copy of a refund, if `winner` has won the contest. The partial refunds of an order often all have the order's id, so
+    /// only their amounts tell them apart: €3 and €5 are two refunds, but €5 and €5 are two copies of one.
     pub(super) fn refund_fate(self, contest: Contest, winner: Self) -> Fate {
         if let (Detail::Amount { cents, .. }, Detail::Amount { cents: counted, .. }) =
             (self.detail, winner.detail)
@@ -208,7 +244,8 @@ impl Claim {
             return Fate::Enters(Contest::Refund { cents });
         }
         match self.fate(contest, winner) {
-            // The amounts are equal, so the winner only lacks the currency. No kind can take a refund back to correct that.
+            // The amounts are equal here, so the winner only lacks the currency. A correction would have to take the winner back, and there is no
+            // kind of event that takes back a refund.
             Fate::Enters(Contest::Correction { cents: 1.., .. }) => Fate::Duplicate,
             fate => fate,
         }
@@ -227,6 +264,7 @@ impl Claim {
         let other_reader = self.detail.reader().filter(|&reader| winner.detail.reader() != Some(reader));
         match (contest, other_reader) {
             (Contest::Order, _) if has_only_amount => Fate::Enters(Contest::Amount),
+            // The copy that counts beside the stranger's lacks an amount. This copy adds one, and takes nothing back.
             (Contest::Token, _) if has_only_amount => {
                 Fate::Enters(Contest::Correction { cents: 0, has_currency: false })
             }
@@ -243,7 +281,8 @@ impl Claim {
         }
     }
 
-    /// Returns true if the two copies may be of one reader, although their hashes differ.
+    /// Returns true if two copies may belong to one reader, although their hashes differ. That is possible if they came on different paths, or if
+    /// `other` has no reader. It is ruled out if both senders have named their visitors.
     fn may_share_reader(self, other: Self) -> bool {
         match (self.detail, other.detail) {
             (Detail::NamedReader(_), Detail::NamedReader(_)) => false,
@@ -251,24 +290,27 @@ impl Claim {
         }
     }
 
-    /// Returns the contest in which this copy, which has a token, prevails over a copy without one. Returns `None` if it has no objection.
+    /// Compares this copy, which has a token, with a winner that has none. Returns the contest in which this copy corrects the winner or counts
+    /// beside it. Returns `None` if this copy does not contradict the winner.
     fn objection(self, stranger: Self) -> Option<Contest> {
         let agrees = match (self.detail, stranger.detail) {
             (Detail::Amount { cents, currency: 0 }, Detail::Amount { cents: theirs, .. }) => cents == theirs,
             _ => self.has_amount() && self.detail == stranger.detail,
         };
-        // A phone that was offline reports its order late, but with the right amount.
+        // A winner with the right amount is accepted even if it is backdated, because a phone that was offline reports its order late.
         if agrees {
             return None;
         }
         if stranger.is_backdated {
-            // A stranger must not hide an order in the past. But a late retry is backdated itself, and must not count beside its first attempt.
+            // A stranger could hide a real order by posting its id with a time far in the past, so this copy counts beside a backdated winner. The
+            // exception is a copy without an amount that is backdated itself. It may be a late retry of the winner, and would count twice.
             let may_be_retry = self.is_backdated && !self.has_amount();
             return (!may_be_retry).then_some(Contest::Token);
         }
         let Detail::Amount { currency: own_currency, .. } = self.detail else { return None };
         let Detail::Amount { cents, currency } = stranger.detail else { return None };
-        // A claim has only hashes of a currency and of a huge amount, and a hash cannot be taken back.
+        // To take the stranger's amount back, this copy must know its exact value and its currency. A claim has only a hash of a huge amount, and of
+        // any currency. So the amount must be small enough, and the stranger must have named the same currency or none.
         if cents < HASHED_CENTS && (currency == own_currency || currency == 0) {
             Some(Contest::Correction { cents, has_currency: currency != 0 })
         } else {

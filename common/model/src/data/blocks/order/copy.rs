@@ -1,7 +1,14 @@
-//! Takes one copy of an order from its block to its outcome.
+//! The steps of one copy of an order, from its arrival at a node to its acknowledgement.
 //!
-//! The node reads the votes of the copy's contest, and calls [`OrderCopy::next`]. That returns a [`Step`], which the node carries out before it
-//! reads again. All decisions are made here, so they can be tested without a cluster.
+//! The node reads the votes of the copy's contest, and passes them to [`OrderCopy::next`]. That returns a [`Step`], which the node carries out before
+//! it reads again. This module makes all decisions and does no I/O, so it can be tested without a cluster.
+//!
+//! For example, the first copy of an order gets `Write` twice, for its votes, and then `Store`. A copy that arrives later finds the last vote, and
+//! gets `Duplicate` at once.
+//!
+//! A node can die after its copy has won, but before the copy is stored, and the sender may never retry. A losing copy then gets `Wait` until the
+//! winner is *overdue*. After that, it is stored as a *stand-in*: it takes the identity, bucket and amount of the winner. If the winner was only
+//! slow, its shard gets two blocks with one identity, and counts one of them.
 
 use super::claim::{Claim, Contest, Detail, Fate, HASHED_CENTS, Origin, bucket_bits};
 use super::order_kind::{KindLookup, spell, spelling_place};
@@ -24,53 +31,53 @@ use tidemark_proto::v1;
 use tidemark_proto::v1::OrderSender;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Age at its arrival from which a copy is backdated. A page reports its order within seconds.
+/// A copy is backdated if its event is this much older than the seal time of its block. A page normally reports its order within seconds.
 const BACKDATED_FROM: Duration = Duration::from_secs(30 * 60);
-/// Limit of the votes that a contest reads. Each concurrent copy casts a few.
+/// Largest number of votes that are read from one contest. Each concurrent copy casts only a few.
 const MAX_VOTES: usize = 1 << 16;
 
 /// Copy of an order at the node that has received it.
 #[derive(Clone, Debug)]
 pub struct OrderCopy {
     shards: ShardCount,
-    /// Identity of the order in the shard of this copy's URL.
+    /// Identity that this copy gets if it counts as the order. Its shard is that of the copy's URL.
     id: BlockId,
-    /// Hash of site and id, which is the sequence number of a row.
+    /// Hash of the site and the order's id. If the copy came as a row, this is also the sequence number of its block.
     id_hash: u64,
     sent: v1::Block,
     columns: v1::Columns,
     event: v1::Event,
-    /// Kind under which a refund is stored, if it has the id of an order that is no purchase.
+    /// Kind under which a refund is stored, such as `refund:subscribe`. It is set only if the refund has the id of an order that is not a purchase.
     named_kind: Option<String>,
     claim: Claim,
     contest: Contest,
-    /// Last vote in this contest that all owners have.
+    /// Latest vote that this copy has cast in its current contest, and that all owners have acknowledged.
     written: Option<Vote>,
-    /// Note that a row has yet to write.
+    /// The [`RowNote`] that a conversion must write before its first vote, if it came as a row. This becomes `None` once the note is written.
     note: Option<RowNote>,
-    /// True once all owners have this copy in the place of the winner.
+    /// True once all owners have stored this copy as a stand-in for the winner.
     has_stood_in: bool,
-    /// Leader of this contest at the last read.
+    /// Claim that led the current contest when the node last read the votes.
     leader: Option<Claim>,
     read_at: EventTime,
 }
 
-/// Place of the votes of a contest: all blocks of a producer in a shard.
+/// Place that has the votes of one contest. The votes are the blocks of this producer in this shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BallotBox {
     /// Shard that the order's id chooses.
     pub shard: ShardId,
-    /// Producer that only this contest has.
+    /// Producer that is derived from the contest, and has no other blocks.
     pub producer: ProducerId,
 }
 
 impl BallotBox {
-    /// Returns the place of the contest whose winner gets this sequence number.
+    /// Returns the ballot box of the contest whose winner is stored with the sequence number `seq`.
     pub(super) fn for_winner(seq: u64, shards: ShardCount) -> Self {
         Self { shard: shards.shard_of(seq), producer: ProducerId::for_votes(seq) }
     }
 
-    /// Returns true if the winner is stored, so that no vote can change the outcome.
+    /// Returns true if `known` has the last vote of this contest. The winner is then stored, and no further vote can change the outcome.
     pub fn is_closed(self, known: &Coverage) -> bool {
         self.seqs(known).filter_map(Vote::from_seq).any(Vote::is_stored)
     }
@@ -80,34 +87,35 @@ impl BallotBox {
     }
 }
 
-/// Next step of a copy. A write is done when all owners have acknowledged it.
+/// Next step that the node must take for a copy. A write is done when all owners have acknowledged it.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Step {
-    /// Write this block, which mostly is a vote. Pass it to [`OrderCopy::note_written`], and read again.
+    /// Write this block, which is a vote, a row's note or a stand-in. Then pass it to [`OrderCopy::note_written`], and read the votes again.
     Write(v1::Block),
-    /// Store the copy. That is its last step.
+    /// Store the copy. This is its final step.
     Store {
-        /// Its event, whose acknowledgement is that of the copy, and perhaps blocks without events. They are written together.
+        /// Blocks to write together. The first one has the copy's event, and the sender gets its acknowledgement. Any others have no events.
         blocks: Vec<v1::Block>,
-        /// Vote that tells the other copies, once those blocks are written.
+        /// Last vote, which tells the other copies that the winner is stored. It must be written only after `blocks`.
         then: Option<v1::Block>,
     },
-    /// The copy has entered another contest. Read again.
+    /// The copy has entered another contest. Read the votes of that contest.
     Read,
-    /// Another copy has won, and is not stored yet. Read again later.
+    /// Another copy has won, but is not stored yet. Read the votes again later.
     Wait,
-    /// Another copy is stored in its place.
+    /// Another copy is stored, and this one adds nothing. Acknowledge it as a duplicate.
     Duplicate,
 }
 
 impl OrderCopy {
-    /// Reads the block of an edge or a client. Returns `None` if it is not an order, or is malformed. `has_token` is true if its stream has one.
+    /// Reads a block that an edge or a client has sent. Returns `None` if the block is not an order, or is malformed. `has_token` is true if the
+    /// sender of the block has shown a token.
     ///
-    /// The identity is derived from the block's site, so no sender can take that of another site's order.
+    /// The order's identity is derived from the site of the block's event, so no sender can take the identity of another site's order.
     pub fn from_block(sent: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
         let mut copy = Self::read(sent, order_hash(sent)?, shards)?;
         let sender = copy.columns.order_sender();
-        // The token of an edge says nothing about those who post to it.
+        // Anyone can post to an edge, so the edge's token does not vouch for the copy. Only a client that has made the copy itself does.
         copy.claim.has_token = has_token && sender == OrderSender::Client;
         if matches!(sender, OrderSender::Page | OrderSender::PageWithVisitor) {
             copy.claim.origin = Origin::Page;
@@ -115,7 +123,8 @@ impl OrderCopy {
         let is_named = matches!(sender, OrderSender::PageWithVisitor | OrderSender::ServerWithVisitor);
         let has_reader = is_named || matches!(sender, OrderSender::Page | OrderSender::ServerForReader);
         if has_reader && copy.rule() == IdRule::Conversion {
-            // With `--visitor none`, each copy may be of another reader.
+            // An edge with `--visitor none` sends no visitor, so any two copies may be of different readers. The identity of the block then stands
+            // for the reader, which keeps a retry the same.
             let reader = match copy.event.visitor_hash {
                 0 => xxh3_64_with_seed(&sent.producer, sent.seq ^ u64::from(sent.shard) << 48),
                 visitor => visitor,
@@ -125,7 +134,7 @@ impl OrderCopy {
         Some(copy)
     }
 
-    /// Reads a block that a node has made of rows. Returns `None` unless it is an order or a conversion with an id.
+    /// Reads a block that this node has made from a row. Returns `None` unless the row has an id, and is an order or a conversion.
     pub fn from_row(block: &v1::Block, shards: ShardCount, has_token: bool) -> Option<Self> {
         let producer = ProducerId::from_wire(&block.producer)?;
         if block.event_count != 1 || !producer.has_single_events() {
@@ -134,7 +143,8 @@ impl OrderCopy {
         let mut copy =
             Self::read(block, block.seq.max(1), shards).filter(|copy| copy.rule().is_voted_on())?;
         copy.claim.has_token = has_token || copy.columns.order_sender() == OrderSender::Token;
-        // A conversion is an event with an id like any other row. It votes only so that it can join its copy from a page.
+        // Among rows, a conversion is deduplicated like any other event with an id. It votes only because a page may have reported the same
+        // conversion to an edge.
         if copy.rule() == IdRule::Conversion {
             copy.claim.origin = Origin::Row;
             copy.claim.detail = copy.row_detail();
@@ -185,7 +195,8 @@ impl OrderCopy {
         IdRule::new(&self.kind(), cents(&self.event), self.columns.order)
     }
 
-    /// Returns the reader of a conversion that came as a row. If the row names no visitor, its URL and time stand for the reader.
+    /// Returns the reader of a conversion that came as a row. If the row names no visitor, its URL and time stand for the reader. The shard of its
+    /// block follows from that URL, and the producer from that time.
     fn row_detail(&self) -> Detail {
         if self.event.visitor_hash != 0 && IdRule::new(&self.kind(), None, None) == IdRule::Conversion {
             return Detail::new_reader(self.event.visitor_hash, true);
@@ -193,7 +204,7 @@ impl OrderCopy {
         Detail::new_reader(xxh3_64_with_seed(&self.sent.producer, self.sent.shard.into()), false)
     }
 
-    /// Returns the identity under which the copy counts if it is the first one.
+    /// Returns the identity under which the copy counts if it wins the contest for the order itself.
     pub fn id(&self) -> BlockId {
         self.id
     }
@@ -213,34 +224,37 @@ impl OrderCopy {
         EventTime::from_unix_ms(self.event.time_ms)
     }
 
-    /// Returns the place of the votes that the next step needs.
+    /// Returns the ballot box of the copy's current contest. The node must read it before each call of [`Self::next`].
     pub fn ballot_box(&self) -> BallotBox {
         BallotBox::for_winner(self.contest_id(self.id.shard).seq, self.shards)
     }
 
-    /// Returns true for a refund whose kind does not say what it refunds.
+    /// Returns true for a refund whose kind does not name the refunded kind: true for `refund`, and false for `refund:donate`.
     pub fn is_plain_refund(&self) -> bool {
         KINDS.contains(&*self.kind())
     }
 
-    /// Returns the places that tell the kind of the order with this copy's id. A plain refund needs that before it votes.
+    /// Returns the lookup for the kind of the order that has this copy's id. The node must run it before a plain refund votes.
     pub fn kind_lookup(&self) -> KindLookup {
         KindLookup::new(&canonical::site_name(&self.site()), self.id_hash, self.shards)
     }
 
-    /// Notes the kind of the order that this refund belongs to. The copies of a refund still meet under the kind with which they were sent,
-    /// because one of them may arrive before the order.
+    /// Notes the kind of the order that this refund belongs to. That changes only the kind under which the refund is stored.
+    ///
+    /// The copies of a refund still vote under the kind with which they were sent. One copy may arrive before the order and another one after it, and
+    /// both must meet in the same contest.
     pub fn note_order_kind(&mut self, kind: &str) {
         self.named_kind = named_refund_kind(kind);
     }
 
-    /// Returns all identities under which a copy may be stored without a vote that says so.
+    /// Returns all identities under which the winner of the current contest may be stored. The node searches for them, because a stored winner can
+    /// lack its last vote. The winner's URL is unknown, so each shard has two candidates: the event, and the record of a row.
     pub fn possible_ids(&self) -> impl Iterator<Item = BlockId> {
         let id = self.contest_id(self.id.shard);
         self.shards.shards().flat_map(move |shard| [id, record_id(id)].map(|id| BlockId { shard, ..id }))
     }
 
-    /// Returns the identities that tell if the winner for which the copy waits is stored.
+    /// Returns the possible identities in the shard of the current leader. If one of them exists, the winner for which this copy waits is stored.
     pub fn awaited_ids(&self) -> impl Iterator<Item = BlockId> {
         self.possible_ids().filter(|id| self.leader.is_some_and(|leader| leader.shard == id.shard.get()))
     }
@@ -254,8 +268,12 @@ impl OrderCopy {
         }
     }
 
-    /// Returns the next step. `known` has the blocks of the ballot box, and `stored` the [possible identities](Self::possible_ids) that the node
-    /// found before it read those. `is_overdue`: the copy has waited too long, and the node has looked for the [awaited ones](Self::awaited_ids).
+    /// Returns the next step of this copy.
+    ///
+    /// * `known` includes all blocks of the copy's ballot box.
+    /// * `stored` has those of the [possible identities](Self::possible_ids) that the node has found. The node must search before it reads `known`.
+    /// * `is_overdue` is true if the copy has waited too long for the winner, and the node has searched for the [awaited
+    ///   identities](Self::awaited_ids).
     pub fn next(&mut self, known: &Coverage, stored: &[BlockId], is_overdue: bool, now: EventTime) -> Step {
         let votes: Vec<Vote> = self.ballot_box().seqs(known).filter_map(Vote::from_seq).collect();
         self.leader = leader(&votes).map(|vote| Claim::unpack(vote.claim));
@@ -263,6 +281,7 @@ impl OrderCopy {
         let without_vote = stored.iter().find(|&&id| !self.is_leader(id));
         match (tally(self.claim.pack(), self.written, &votes), without_vote) {
             (Tally::Stored(winner), _) => self.follow(Claim::unpack(winner)),
+            // The order is already stored, but not as the leader of these votes. A last vote for the stored event closes the contest.
             (_, Some(&id)) => {
                 let origin = if id == record_id(id) { Origin::Row } else { Origin::Server };
                 Step::Write(self.stored_vote(Claim::without_vote(id.shard.get(), self.claim.bucket, origin)))
@@ -277,7 +296,8 @@ impl OrderCopy {
         }
     }
 
-    /// Returns true if the leader's event has this identity, or its record.
+    /// Returns true if `id` is the identity that shows that the current leader is stored. That is the identity of its event or, for a row that keeps
+    /// its own identity, that of its record.
     fn is_leader(&self, id: BlockId) -> bool {
         let event = self.contest_id(id.shard);
         self.leader.is_some_and(|leader| {
@@ -286,8 +306,8 @@ impl OrderCopy {
         })
     }
 
-    /// Returns true if the winner with this claim is stored under the identity of its row. The commits of its bucket then recognise a retry of
-    /// that row at any age.
+    /// Returns true if a winner with this claim is stored under the identity of its row, and not under that of the contest. The commits of its bucket
+    /// then recognise a retry of the row at any age, even after the votes are forgotten.
     fn keeps_identity(&self, claim: Claim) -> bool {
         claim.origin == Origin::Row && self.contest == Contest::Order
     }
@@ -296,28 +316,32 @@ impl OrderCopy {
         self.claim.origin == Origin::Row && matches!(self.claim.detail, Detail::NamedReader(_))
     }
 
-    /// Returns the next step if the contest has a winner, but no vote says that it is stored. `is_found` is true if the node has found its event.
+    /// Returns the next step if the contest has a winner, but no last vote yet. `is_found` is true if the node has found the winner in its shard.
     fn finish(&mut self, winner: Claim, known: &Coverage, is_found: bool, is_overdue: bool) -> Step {
+        // Only the last vote is missing if this copy has stood in for the winner. The same holds for a twin, which stores no event.
         if self.has_stood_in || matches!(self.contest, Contest::Twin { .. }) {
             return Step::Write(self.stored_vote(winner));
         }
         if self.claim.is_like(winner) {
             return self.store(winner);
         }
-        // The row of another reader may have the identity of the winner, which its record would take.
+        // The rows of two readers have the same identity if their id, bucket and shard are equal. If this row went ahead, it would write a record
+        // under that identity, and the shard would later drop the winner as a duplicate. So this row must wait.
         let may_hide_winner =
             self.is_row_with_reader() && self.keeps_identity(winner) && winner.shard == self.claim.shard;
         match self.fate(winner) {
-            // Such a copy counts, whatever happens to the winner.
+            // This copy does not depend on the winner being stored, so it need not wait.
             Fate::PlainRow | Fate::Enters(Contest::Reader(_) | Contest::Token | Contest::Refund { .. })
                 if !may_hide_winner =>
             {
                 self.follow(winner)
             }
             _ if !is_overdue => Step::Wait,
+            // The winner is stored, and its node has not cast the last vote.
             _ if is_found => Step::Write(self.stored_vote(winner)),
             _ => {
                 let mut block = self.stand_in(winner);
+                // If the winner is a row, the stand-in takes the identity of that row, whose producer is in the row's note.
                 if let Some(producer) =
                     self.ballot_box().seqs(known).find_map(|seq| RowNote(seq).producer(winner.pack()))
                 {
@@ -354,7 +378,8 @@ impl OrderCopy {
         self.claim.fate(self.contest, winner)
     }
 
-    /// Returns the fate of a conversion that came as a row. It can be the copy of a conversion from an edge. Among rows, its own identity decides.
+    /// Returns the fate of a conversion that came as a row. The votes decide if the row repeats a conversion from an edge. They do not decide if it
+    /// repeats another row: the shard does that by the row's own identity.
     fn row_fate(&self, winner: Claim) -> Fate {
         let names_reader = self.is_row_with_reader();
         let are_two_readers = names_reader
@@ -363,7 +388,7 @@ impl OrderCopy {
         if self.keeps_identity(winner) && !are_two_readers {
             return Fate::PlainRow;
         }
-        // The same reader has sent another row, with another URL or time.
+        // The winner is a row of the same reader with another URL or time. By the rule for rows, these are two events.
         if winner.origin == Origin::Row
             && matches!(self.contest, Contest::Reader(_))
             && (winner.shard, winner.bucket) != (self.claim.shard, self.claim.bucket)
@@ -381,9 +406,11 @@ impl OrderCopy {
     fn store(&self, winner: Claim) -> Step {
         let id = self.contest_id(self.id.shard);
         let mut blocks = if self.keeps_identity(self.claim) {
+            // The row keeps its identity, which other copies cannot derive. So a record beside it shows them that the order is stored.
             vec![self.sent.clone(), self.record(record_id(id), winner)]
         } else {
-            // The rows of two readers may have one identity. Its record still stops a retry that finds no votes.
+            // The rows of two readers may have the same identity, so the event is stored under that of the contest. A record under the row's own
+            // identity makes a retry a duplicate, even if that retry finds no votes.
             let own_id = BlockId::of(&self.sent, self.shards).ok().filter(|_| self.is_row_with_reader());
             std::iter::once(self.stand_in(winner))
                 .chain(own_id.map(|id| self.record(id, self.claim)))
@@ -393,7 +420,7 @@ impl OrderCopy {
         Step::Store { blocks, then: Some(self.stored_vote(winner)) }
     }
 
-    /// Returns the blocks from which a later refund learns the kind of this sale.
+    /// Returns the records that spell the kind of this sale, so that a later refund can find it. See [`KindLookup`].
     fn kind_spelling(&self, winner: Claim) -> Vec<v1::Block> {
         if !self.claim.has_amount() || is_refund(&self.kind()) {
             return Vec::new();
@@ -406,8 +433,10 @@ impl OrderCopy {
             .collect()
     }
 
-    /// Returns this copy with the identity, bucket and amount of the winner. If that is another copy, its sender may be gone for good, or only
-    /// slow: the shard counts either block, and the numbers are the same.
+    /// Returns the block that stores this copy with the identity, bucket and amount of the winner.
+    ///
+    /// The winner may be another copy, whose sender is either gone or only slow. If its block still arrives, the shard counts just one of the two
+    /// blocks, and the order has the same amount either way.
     fn stand_in(&self, winner: Claim) -> v1::Block {
         let shard = self.shards.shard(winner.shard).unwrap_or(self.id.shard);
         let mut event = self.event.clone();
@@ -424,7 +453,8 @@ impl OrderCopy {
         self.winning_block(self.contest_id(shard), event)
     }
 
-    /// Returns the events that the winner of this contest adds.
+    /// Returns the events that the winner of the current contest adds. That is usually just its own event. A correction from €1.00 to €9.90 adds two:
+    /// an `amount:purchase` of €9.90, and an `amount:refund:purchase` of €1.00.
     fn winning_events(&self, mut event: v1::Event) -> Vec<v1::Event> {
         if let Some(kind) = &self.named_kind {
             event.kind = kind.clone().into();
@@ -446,11 +476,11 @@ impl OrderCopy {
     fn winning_block(&self, id: BlockId, event: v1::Event) -> v1::Block {
         let sealed_at_ms = self.sent.sealed_at_ms.max(event.time_ms);
         let events = self.winning_events(event);
-        // An event that cannot be encoded again is invalid, which the owners report.
+        // Encoding fails only for an invalid event. The block then keeps its original columns, and the owners report the fault.
         let changed = (events[0] != self.event).then(|| columns_for_events(&events, sealed_at_ms)).flatten();
         let event_count = if changed.is_some() { events.len() as u32 } else { 1 };
         let columns = changed.unwrap_or_else(|| self.columns.clone());
-        // Other copies have other times, so nodes must look for this identity in all buckets.
+        // Another copy with this identity may have another time. `is_timed_by_receiver` makes nodes look for the identity in all buckets.
         let columns =
             v1::Columns { order_hash: 0, is_timed_by_receiver: true, ..columns }.encode_to_vec().into();
         v1::Block {
@@ -463,7 +493,8 @@ impl OrderCopy {
         }
     }
 
-    /// Returns the URL with a parameter that puts it into another shard, such as `/checkout?copy=41`.
+    /// Returns this copy's URL with a parameter that moves it into `shard`, such as `/checkout?copy=41`. A stand-in must be stored in the winner's
+    /// shard, and a shard accepts only URLs that hash to it.
     fn url_in(&self, shard: ShardId) -> String {
         let site = self.site();
         let url = String::from_utf8_lossy(&self.event.url);
@@ -473,7 +504,7 @@ impl OrderCopy {
         urls.find(|url| self.shards.shard_of(page_hash(&site, url)) == shard).unwrap_or_default()
     }
 
-    /// Returns the identity of this contest's winner in a shard.
+    /// Returns the identity that the winner of the current contest has if it is stored in `shard`.
     fn contest_id(&self, shard: ShardId) -> BlockId {
         let DerivedId { producer, seq } = DerivedId::for_contest(self.id.seq, self.contest.number());
         BlockId { producer, shard, seq }
@@ -488,14 +519,14 @@ impl OrderCopy {
         self.record(BlockId { producer, shard, seq }, claim)
     }
 
-    /// Returns a block without events. It lies in the bucket of the claim, whichever copy writes it.
+    /// Returns a block without events. The block is in the bucket of `claim`, so all copies that write it put it into the same bucket.
     fn record(&self, id: BlockId, claim: Claim) -> v1::Block {
         let site = self.site().into_owned();
         record_block(id, site, claim.time_near(self.time(), self.read_at), self.sent.sealed_at_ms)
     }
 }
 
-/// Returns the identity of the record that a row has counted this order, in the same shard.
+/// Returns the identity of the record which says that a row has counted as this order. The record is in the same shard as the row.
 const fn record_id(order: BlockId) -> BlockId {
     BlockId { producer: DerivedId::for_order_record(order.seq).producer, ..order }
 }

@@ -1,18 +1,19 @@
 //! The meaning of an event's id.
 //!
-//! `{"kind": "purchase", "id": "1017"}` names one order, but `{"kind": "form_submit", "id": "contact"}` names a form that many readers send.
-//! The field `order` lets the sender say which it is. Without it, kind and amount decide, and in doubt two readers stay two.
+//! `{"kind": "purchase", "id": "1017"}` names one order, but `{"kind": "form_submit", "id": "contact"}` names a form that many readers send. The
+//! sender can say which it is with the field `order`. Without that field, this module guesses from the kind and the amount. In doubt, it counts the
+//! events of two readers as two events.
 //!
-//! Every door asks [`IdRule::new`]: edges, the Rust client, and nodes for the rows that coordinators and gRPC clients send.
+//! Edges, the Rust client and nodes all call [`IdRule::new`], so an id means the same on every path into the cluster.
 //!
-//! The lists of words serve senders that predate the field. They must not grow.
+//! The lists of words exist for senders that do not set `order`. Do not extend them: a sender whose kind is guessed wrong should set the field.
 
 use crate::data::events::event::OTHER_REQUEST;
 use crate::data::events::event_ref::EventRef;
 use crate::data::events::refund::is_refund;
 use crate::data::schema::REVENUE;
 
-/// Texts that templates and scripts write for a missing id. They would make one order of all.
+/// Texts that templates and scripts write for a missing id. If they counted as ids, all orders with such a text would become one.
 const PLACEHOLDERS: [&str; 9] =
     ["", "0", "undefined", "null", "none", "nan", "false", "(not set)", "[object Object]"];
 
@@ -32,13 +33,13 @@ const THING_WORDS: &str = "product products item items sku variant article story
 /// Rule for the events that have the same site, kind and id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdRule {
-    /// They count once, whoever sends them.
+    /// The events count once, whoever sends them.
     Order,
-    /// They count once for each reader, like `signup`. A server's copy joins that of the page.
+    /// The events count once for each reader, like `signup`. If a page and a server report the same one, it counts once.
     Conversion,
-    /// They are plain events, like `poll_answer`. An edge drops those that one reader repeats.
+    /// The events are plain ones, like `poll_answer`. An edge drops those that one reader repeats.
     OwnEvent,
-    /// All of them count, like `add_to_cart`.
+    /// The events all count, like `add_to_cart`, whose id names a product.
     Ignored,
 }
 
@@ -59,14 +60,14 @@ impl IdRule {
         Self::new(String::from_utf8_lossy(event.kind).trim(), revenue.map(|&(_, cents)| cents), event.order)
     }
 
-    /// Returns true if the copies of such an event meet at the nodes.
+    /// Returns true if the nodes vote on the copies of such an event.
     pub fn is_voted_on(self) -> bool {
         matches!(self, Self::Order | Self::Conversion)
     }
 
     fn guess(kind: &str, cents: Option<i64>) -> Self {
         let spaced = spaced_words(kind).replace(" up ", "up ");
-        // Only the end of a checkout is an order.
+        // The word "checkout" alone does not tell an order from a step before it: `checkout_completed` is an order, and `checkout_started` is not.
         let spaced = spaced
             .replace("checkout complete", "order complete")
             .replace("checkout success", "order complete ")
@@ -100,7 +101,7 @@ pub fn is_placeholder(id: &str) -> bool {
 pub(crate) fn effective_id<'a>(event: &EventRef<'a>) -> &'a [u8] {
     let Ok(id) = str::from_utf8(event.id) else { return event.id };
     let of_order = if is_placeholder(id) { "" } else { id.trim() };
-    // The rule costs more than the comparison, and nearly all ids are clean.
+    // Nearly all ids need no cleaning, so the cheap comparison comes before the rule.
     if of_order != id && IdRule::for_event(event) == IdRule::Order { of_order.as_bytes() } else { event.id }
 }
 

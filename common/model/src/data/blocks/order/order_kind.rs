@@ -1,11 +1,16 @@
 //! Finds the kind of the order that a refund names by its id.
 //!
-//! `{"kind": "refund", "id": "s1"}` must lower the goal for `subscribe` if `s1` is a subscription. No stored event keeps its id, so the node
-//! decides that when the refund arrives, and stores it as `refund:subscribe`.
+//! `{"kind": "refund", "id": "s1"}` must lower the goal for `subscribe` if `s1` is a subscription. Stored events do not keep their ids, so a query
+//! could not find that out. Instead, the node looks the order up when the refund arrives, and stores the refund as `refund:subscribe`.
 //!
-//! The identity of an order is a hash of its site, kind and id. For the common kinds, the node computes that hash and looks for votes. It cannot
-//! guess any other kind. So such an order spells its kind, in the sequence numbers of a few blocks whose producer depends only on site and id.
-//! An amount that comes after its order does so too, because the votes of that order do not show it as a sale.
+//! The identity of an order is a hash of its site, kind and id, and the refund knows only the site and the id. So the node tries each of a few common
+//! kinds: it computes that hash, and looks for a vote with an amount.
+//!
+//! The node cannot guess another kind, such as `gift_card`. So an order of such a kind *spells* it when it is stored. It writes blocks without
+//! events, whose sequence numbers contain the pieces `gift_` and `card`. The producer of these blocks depends only on the site and the id, so a
+//! refund can find them.
+//!
+//! An amount that arrives after its order spells even a common kind. The votes of that order have no amount, so they do not show that it is a sale.
 
 use super::claim::{Claim, Contest};
 use super::copy::BallotBox;
@@ -18,16 +23,17 @@ use crate::data::events::refund::PURCHASE;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Kinds that are not spelled. If orders of several kinds have one id, a refund belongs to the earliest kind in this list.
+/// Kinds that the node tries, so that their orders need not spell them. If orders of several of these kinds have the same id, a refund belongs to the
+/// kind that comes first in this list.
 const COMMON_KINDS: [&str; 6] = [PURCHASE, "subscribe", "subscription", "donate", "donation", "booking"];
-/// A piece of a kind has a checksum of the whole kind, its own position, and this many bytes.
+/// Number of bytes of a kind in one sequence number. Each number also has the position of its piece, and a checksum of the whole kind.
 const PIECE_BYTES: usize = 5;
 const POSITION_BITS: u32 = 4;
 const TEXT_BITS: u32 = 8 * PIECE_BYTES as u32;
 const _: () = assert!(u16::BITS + POSITION_BITS + TEXT_BITS == CLAIM_BITS);
 const _: () = assert!(MAX_KIND_BYTES <= PIECE_BYTES << POSITION_BITS);
 
-/// The places that tell the kind of the order with one id.
+/// The ballot boxes from which a node learns the kind of the order with a given id.
 #[derive(Clone, Debug)]
 pub struct KindLookup {
     common: [BallotBox; COMMON_KINDS.len()],
@@ -41,12 +47,13 @@ impl KindLookup {
         Self { common, spelled: spelling_place(site, id_hash, shards) }
     }
 
-    /// Returns the places that the node must read.
+    /// Returns the ballot boxes that the node must read before it calls [`Self::find`].
     pub fn ballot_boxes(&self) -> impl Iterator<Item = BallotBox> {
         self.common.into_iter().chain([self.spelled])
     }
 
-    /// Returns the kind of the order, or `None` if no order with an amount has the id. `read` returns blocks among which are all those of a place.
+    /// Returns the kind of the order, or `None` if no order with an amount has the id. `read` must return a coverage that includes all blocks of the
+    /// given ballot box.
     ///
     /// # Errors
     /// The first error of `read`.
@@ -64,12 +71,14 @@ impl KindLookup {
     }
 }
 
-/// Returns the place in which orders with this id spell their kind. No event has an empty kind, so no contest has the same place.
+/// Returns the ballot box in which orders with this id spell their kind. It is derived from the empty kind, which no event has, so no contest uses
+/// the same box.
 pub(super) fn spelling_place(site: &str, id_hash: u64, shards: ShardCount) -> BallotBox {
     BallotBox::for_winner(DerivedId::for_order(site, "", id_hash).seq, shards)
 }
 
-/// Returns the sequence numbers that spell a kind. They have the form of last votes, so that nodes remember them as long as the order.
+/// Returns the sequence numbers that spell a kind, or none if a refund can find the kind without them. The numbers have the form of last votes,
+/// because nodes keep only those of an old contest. So the spelling is remembered for as long as the order.
 pub(super) fn spell(kind: &str, won: Contest) -> Vec<u64> {
     if won == Contest::Order && COMMON_KINDS.contains(&kind) {
         return Vec::new();
@@ -85,7 +94,7 @@ pub(super) fn spell(kind: &str, won: Contest) -> Vec<u64> {
     seqs
 }
 
-/// Returns the first kind that is spelled completely. The sequence numbers ascend, so the pieces of each kind are in order.
+/// Returns the first kind whose pieces are all present, as its checksum shows. `seqs` must ascend, which puts the pieces of each kind in order.
 fn read_spelling(seqs: impl Iterator<Item = u64>) -> Option<String> {
     let mut by_checksum: BTreeMap<u16, Vec<u8>> = BTreeMap::new();
     for Vote { claim: bits, .. } in seqs.filter_map(Vote::from_seq) {

@@ -18,17 +18,18 @@ pub struct Outcomes {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Entry {
-    /// Lower half of the producer of the contest's votes. The upper half is the same for all contests.
+    /// Lower 64 bits of the producer of the contest's votes. The upper 64 bits are the same for all contests.
     contest: u64,
     outcome: Outcome,
 }
 
-/// Either the sequence number of a vote that calls the winner stored, or the place of a winner without such a vote.
+/// Outcome of one contest. Usually this is the sequence number of its last vote. If the winner is stored without a last vote, it is the winner's
+/// *place* instead: its shard, and a bit that is set if the stored block is the record of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Outcome(u64);
 
 impl Outcome {
-    /// The lowest bits are those of the first two rounds, so a place never looks like a last vote.
+    /// Encodes a place. Read as a vote, the number would be in round 0 or 1, so it is never mistaken for a last vote.
     fn for_place(shard: ShardId, is_record: bool) -> Self {
         Self(u64::from(shard.get()) << 32 | u64::from(is_record))
     }
@@ -39,7 +40,7 @@ impl Outcome {
 }
 
 impl Outcomes {
-    /// Adds the outcomes among committed blocks. Blocks that were added before change nothing.
+    /// Adds the outcomes that these committed blocks show. Adding the same blocks again changes nothing.
     pub fn extend(&mut self, committed: impl IntoIterator<Item = (ShardId, Coverage)>) {
         for (shard, blocks) in committed {
             for producer in blocks.producers() {
@@ -54,7 +55,8 @@ impl Outcomes {
                 }
             }
         }
-        // A last vote says more than a place, so it comes first, and the places after it are dropped.
+        // A last vote has the winner's whole claim, so its contest needs no place. The last votes are sorted first, and the places after them are
+        // dropped.
         self.entries.sort_by_key(|entry| (entry.contest, !entry.outcome.is_last_vote(), entry.outcome));
         self.entries.dedup_by(|later, kept| {
             let is_needless = kept.outcome.is_last_vote() && !later.outcome.is_last_vote();
@@ -63,14 +65,14 @@ impl Outcomes {
         self.entries.shrink_to_fit();
     }
 
-    /// Adds the last votes of a contest to the blocks of its shard.
+    /// Adds the remembered last votes of a contest to `known`, which has the blocks of the contest's shard.
     pub fn add_votes(&self, contest: BallotBox, known: &mut Coverage) {
         for vote in self.find(contest).filter(|outcome| outcome.is_last_vote()) {
             known.insert(contest.producer, vote.0);
         }
     }
 
-    /// Returns those of a copy's possible identities under which the winner of its contest is stored without a last vote.
+    /// Returns the identities among `possible` under which the winner of a contest is stored without a last vote.
     pub fn find_unvoted(&self, contest: BallotBox, possible: &[BlockId]) -> Vec<BlockId> {
         let mut stored = Vec::new();
         for place in self.find(contest).filter(|outcome| !outcome.is_last_vote()) {

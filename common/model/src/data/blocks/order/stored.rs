@@ -1,7 +1,8 @@
-//! The stored events of one order.
+//! Finds the stored events of one order, for example so that an owner can leave out a test order.
 //!
-//! An amount that came later is an event with its own time, page and dimensions, and no event keeps the order's id. But the identity of its block
-//! derives from that of the order.
+//! An order can consist of several events. If its amount arrived later, that amount is an event with its own time, page and dimensions. No stored
+//! event keeps the order's id. But the identity of the order's block is derived from the id, and the identities of its later amounts are derived from
+//! that of the order. So both can be computed again.
 
 use super::claim::Contest;
 use crate::data::blocks::block::ProducerId;
@@ -10,7 +11,8 @@ use crate::data::events::refund::{KINDS, PREFIXES, amount_kind};
 use crate::data::web::canonical::{site_name, site_spellings};
 use tidemark_proto::v1;
 
-/// Returns the [`v1::StoredEvent::order_key`] of an event in a block. The event has the name of its site.
+/// Returns the [`v1::StoredEvent::order_key`] of an event in the block with this producer and sequence number, or 0 if the event had no id. The site
+/// of `event` must be the canonical name.
 pub(crate) fn order_key(producer: ProducerId, seq: u64, event: &v1::Event) -> u64 {
     if producer.has_winners() {
         seq
@@ -22,11 +24,11 @@ pub(crate) fn order_key(producer: ProducerId, seq: u64, event: &v1::Event) -> u6
     }
 }
 
-/// Id that a sender has given to an order, in the form in which blocks keep it.
+/// Id that a sender has given to an order, hashed in the same way as in the identities of blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentId {
     site: String,
-    /// One for each spelling of the site.
+    /// One hash for each spelling of the site's name, because the hash of an id includes the site.
     hashes: Vec<u64>,
 }
 
@@ -45,7 +47,8 @@ impl SentId {
     }
 }
 
-/// Returns the kinds of the events that add an amount to an order, and that take a replaced one back.
+/// Returns the kind of the event that adds an amount to an order, and the kind of the event that takes a replaced amount back. For `purchase`, these
+/// are `amount:purchase` and `amount:refund:purchase`.
 pub fn amount_kinds(kind: &str) -> [String; 2] {
     [amount_kind(kind), amount_kind(&format!("refund:{kind}"))]
 }
@@ -56,7 +59,7 @@ pub fn refund_kinds(kind: &str) -> Vec<String> {
     named.map(|prefix| format!("{prefix}{kind}")).chain(KINDS.iter().cloned()).collect()
 }
 
-/// Keys of the later amounts of an order.
+/// Order keys of the events that have added or replaced the amount of an order.
 #[derive(Clone, Copy, Debug)]
 pub struct AmountKeys {
     added: u64,
@@ -64,19 +67,22 @@ pub struct AmountKeys {
 }
 
 impl AmountKeys {
-    /// Returns `None` for an event without an id.
+    /// Derives the keys from that of the order. Returns `None` if that key is 0, which means that the event had no id.
     pub fn new(order_key: u64) -> Option<Self> {
         let [added, replaced] = [Contest::Amount, Contest::Correction { cents: 0, has_currency: false }]
             .map(|contest| DerivedId::for_contest(order_key, contest.number()).seq);
         (order_key != 0).then_some(Self { added, replaced })
     }
 
-    /// Returns true if an event may be such an amount.
+    /// Returns true if an event may be a later amount of the order.
     pub fn includes(self, event: &v1::StoredEvent) -> bool {
         [self.added, self.replaced].contains(&event.order_key)
     }
 
-    /// Drops a replacement that takes nothing back. It completes a copy with a token, which counts beside this order.
+    /// Removes an amount that has the key of a correction, but belongs to another order.
+    ///
+    /// A correction has two events: the new amount, and the reversal of the old one. A single event with that key is the amount of a copy with a
+    /// token, which has counted as a second order beside this one.
     pub fn drop_foreign(self, amounts: &mut Vec<v1::StoredEvent>) {
         if amounts.iter().filter(|event| event.order_key == self.replaced).count() == 1 {
             amounts.retain(|event| event.order_key != self.replaced);

@@ -51,7 +51,7 @@ fn row_with_token(event: v1::Event) -> OrderCopy {
     OrderCopy::from_row(&block(event), SHARDS, true).unwrap()
 }
 
-/// Shards that count each identity once.
+/// Model of a cluster, whose shards count each identity once.
 #[derive(Default)]
 struct Cluster {
     known: BTreeMap<ShardId, Coverage>,
@@ -109,7 +109,7 @@ impl Cluster {
     }
 }
 
-/// Returns the events that count after these copies, and a retry of each.
+/// Sends the copies in this order, and then retries each of them. Returns the events that have counted.
 fn counted(copies: &[&OrderCopy]) -> Vec<String> {
     let mut cluster = Cluster::default();
     for copy in copies.iter().chain(copies) {
@@ -355,7 +355,7 @@ fn the_rows_of_further_readers_keep_the_rule_of_rows() {
     let mut cluster = Cluster::default();
     for row in &rows {
         cluster.accept(row, false);
-        // A row keeps its identity, so a copy without a vote is the same block.
+        // The row's own identity is stored, too. So the same row is a duplicate if it arrives again without voting.
         cluster.write(row.sent());
     }
     assert_eq!(cluster.counted.len(), rows.len(), "{:?}", cluster.counted);

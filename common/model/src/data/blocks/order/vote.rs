@@ -1,29 +1,36 @@
-//! Agreement on one claim, without a leader or a lock.
+//! Agreement on one claim, without a leading node or a lock.
 //!
-//! A shard only collects blocks, and a node can die when just one owner has its block. So "the first vote wins" does not work: two owners may
-//! each have got another vote first. Instead, claims race through rounds, as in the *lean consensus* of Aspnes. A voter alternates two steps:
+//! A shard only collects blocks, and a node can die when just one owner has its block. So the rule "the first vote wins" does not work, because two
+//! owners may have received different votes first. Instead, the claims race through numbered rounds, as in the *lean consensus* of Aspnes. A *voter*
+//! is a node that acts for one copy of an order. It alternates between two steps:
 //!
-//! 1. It reads the votes of all owners. The [`leader`] is one claim of the highest round.
-//! 2. It writes the leader's vote to all owners. If it has just done so, it writes that claim into the next round.
+//! 1. It reads the votes from all owners. One of the votes in the highest round is the [`leader`].
+//! 2. It writes the leader's vote to all owners, even if that vote is for another copy. If it has just written this very vote, it writes the same
+//!    claim into the next round instead.
 //!
-//! A claim has won once its voter finds no rival in the round that it has written, nor in the one before. Any rival that arrives later reads
-//! after that write, and so follows the leader. Without a rival this takes two writes.
+//! A claim has won when a voter has written it into a round after round 0, and then finds no rival claim in that round or in the one before. Any
+//! voter that arrives later reads after that write, and so follows the leader.
+//!
+//! For example, a copy without a rival writes its claim A into round 0, reads, writes A into round 1, reads again, and has won. If two voters write A
+//! and B into round 0 at the same time, both then read both votes, and follow the same leader, say B. They write B into round 1, but A is still in
+//! the round before. So they write B into round 2 as well, and then B has won.
 
 use crate::data::blocks::block::ProducerId;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Bits of a sequence number that hold the round.
+/// Number of low bits of a vote's sequence number that contain its round.
 const ROUND_BITS: u32 = 4;
-/// Round of the vote which says that the winner is stored.
+/// Round that is reserved for the last vote, which says that the winner is stored.
 const STORED: u64 = (1 << ROUND_BITS) - 1;
-/// Round of a [`RowNote`].
+/// Round that is reserved for a [`RowNote`], which is not a vote.
 const NOTE: u64 = STORED - 1;
-/// Bits that tell the producers of rows apart.
+/// Number of low bits in which the derived producers of rows differ.
 const ROW_PRODUCER_BITS: u32 = 34;
-/// Bits that remain for a claim.
+/// Number of bits of a vote's sequence number that contain its claim.
 pub(super) const CLAIM_BITS: u32 = u64::BITS - ROUND_BITS;
 
-/// Vote for a claim. It is the sequence number of a block without events, so the shard remembers it as long as any other block.
+/// Vote for a claim in one round. Both are encoded in the sequence number of a block without events. So the shard remembers a vote in its coverage,
+/// for as long as it remembers any other block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Vote {
     round: u64,
@@ -33,20 +40,21 @@ pub(super) struct Vote {
 /// Next step of a voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tally {
-    /// Write this vote to all owners, and read again.
+    /// The voter must write this vote to all owners, and then read again.
     Cast(Vote),
-    /// This claim has won.
+    /// This claim has won, but no vote says yet that its event is stored.
     Won(u64),
-    /// This claim has won, and all owners of its shard have its event.
+    /// This claim has won, and all owners of its shard have stored its event.
     Stored(u64),
 }
 
 impl Vote {
+    /// Returns the last vote of a contest, which says that the copy with this claim is stored.
     pub(super) const fn stored(claim: u64) -> Self {
         Self { round: STORED, claim }
     }
 
-    /// Returns `None` for a [`RowNote`].
+    /// Decodes a sequence number. Returns `None` if the number is a [`RowNote`].
     pub(super) fn from_seq(seq: u64) -> Option<Self> {
         Some(Self { round: seq & STORED, claim: seq >> ROUND_BITS }).filter(|vote| vote.round != NOTE)
     }
@@ -55,13 +63,17 @@ impl Vote {
         self.round == STORED
     }
 
-    /// The votes for a claim are neighbours, so a coverage keeps them in one word.
+    /// Encodes the vote as a sequence number. The round is in the low bits, so all votes for one claim have adjacent numbers, and a coverage keeps
+    /// them in one word.
     pub(super) const fn seq(self) -> u64 {
         self.claim << ROUND_BITS | self.round
     }
 }
 
-/// Sequence number by which a row names its producer before it votes. Its claim has no room for that, and a stand-in needs it.
+/// Sequence number that tells other copies the producer of a conversion that came as a row.
+///
+/// If such a row wins, it is stored under its own identity. A stand-in for the row must use the same identity, or both would count. The claim has no
+/// room for the producer of that identity, so the row writes this note beside the votes before it casts its first one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct RowNote(pub(super) u64);
 
@@ -71,15 +83,18 @@ impl RowNote {
         Self((xxh3_64(&claim.to_le_bytes()) << ROW_PRODUCER_BITS | producer) << ROUND_BITS | NOTE)
     }
 
-    /// Returns the producer if this is a note of that claim.
+    /// Returns the row's producer if this number is the note for `claim`, and `None` for any other number.
     pub(super) fn producer(self, claim: u64) -> Option<ProducerId> {
         let producer = ProducerId::derived((self.0 >> ROUND_BITS) % (1 << ROW_PRODUCER_BITS));
         (self == Self::new(claim, producer)).then_some(producer)
     }
 }
 
-/// Returns the vote that others follow. Among those of the highest round, the greatest and the least claim win in turn: a voter who is always a
-/// moment behind sees the vote of a rival who does not see its own, and must give way in one of two rounds.
+/// Returns the vote that all voters follow, which is one of those in the highest round. The greatest claim leads in an even round, and the least
+/// claim in an odd round.
+///
+/// The rule alternates so that a race ends. Suppose that voter B is always a moment behind voter A, so that B sees A's vote in each round, but A does
+/// not yet see B's. If the greater claim always led and B had it, neither would ever give way. As it is, B follows A in one of any two rounds.
 pub(super) fn leader(votes: &[Vote]) -> Option<Vote> {
     let greatest = *votes.iter().max()?;
     if greatest.round.is_multiple_of(2) || greatest.is_stored() {
@@ -88,7 +103,8 @@ pub(super) fn leader(votes: &[Vote]) -> Option<Vote> {
     votes.iter().copied().filter(|vote| vote.round == greatest.round).min()
 }
 
-/// Returns the next step of a voter that proposes `own`. It has read `votes` after all owners acknowledged `written`.
+/// Returns the next step of a voter whose copy has the claim `own`. `written` is the voter's latest vote that all owners have acknowledged. The voter
+/// must have read `votes` after that acknowledgement.
 pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
     let Some(leader) = leader(votes) else { return Tally::Cast(Vote { round: 0, claim: own }) };
     if leader.is_stored() {
@@ -98,7 +114,8 @@ pub(super) fn tally(own: u64, written: Option<Vote>, votes: &[Vote]) -> Tally {
         return Tally::Cast(leader);
     }
     let has_rival = votes.iter().any(|vote| vote.claim != leader.claim && vote.round + 1 >= leader.round);
-    // Rivals get to the last round only if they overtake each other in every round, or with forged votes.
+    // The rounds are limited, so the leader of the final one wins even if it has a rival. Rivals get that far only if they overtake each other in
+    // every round, or if votes are forged.
     if (leader.round == 0 || has_rival) && leader.round + 1 < NOTE {
         Tally::Cast(Vote { round: leader.round + 1, ..leader })
     } else {
@@ -122,7 +139,7 @@ mod tests {
     struct Election {
         voters: [Voter; 3],
         at_all_owners: Vec<Vote>,
-        /// Votes of voters that died while they wrote. A read finds them only while their owner is present.
+        /// Votes that reached only one owner, because their voter died during the write. A read finds such a vote only while that owner is present.
         at_one_owner: Vec<Vote>,
         winners: BTreeSet<u64>,
     }
@@ -169,7 +186,7 @@ mod tests {
         }
     }
 
-    /// A read of other regions takes long, so a voter stays the same few milliseconds behind another in each round.
+    /// Reading the votes of other regions takes long, so one voter can stay the same few milliseconds behind another in every round.
     #[test]
     fn one_claim_wins_if_a_voter_keeps_following_another() {
         for (first, second) in [(0, 1), (1, 0)] {
