@@ -1,6 +1,9 @@
 //! Clicks on links, which the tracker reports with `data-links`.
 //!
 //! A click arrives as an `engage` event without values, and stays one if its link leads to a page of the site.
+//!
+//! A click within the site is counted from the view that follows it, by its `previous_url`. So access logs and other trackers have clicks too, and a
+//! page can have any number of links.
 
 use super::PostedEvent;
 use crate::sites::{Sites, is_subdomain};

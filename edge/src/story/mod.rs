@@ -3,6 +3,9 @@
 //! These dimensions come from the markup that the tracker has collected. A dimension that a sender gives stays as it is.
 //!
 //! Markup never costs an event: whatever is unreadable counts as absent.
+//!
+//! The tracker only collects markup, and the edge interprets it, so a corrected rule also applies to cached scripts. The edge does not fetch pages,
+//! because it would need a way past paywalls, and would request addresses that any sender can choose.
 
 mod address;
 mod byline;

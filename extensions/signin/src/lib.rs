@@ -8,6 +8,7 @@
 //! ```
 //!
 //! A session is its cookie, so it is valid at every coordinator with the same key, also after a restart. Only sign-outs are shared.
+//! Sessions in the store would close the dashboard during an outage of the store.
 #![forbid(unsafe_code)]
 
 mod authenticator;

@@ -8,6 +8,8 @@
 //! 3. Otherwise the period and these weeks are listed by source, page, country and device. Totals answer such lists.
 //! 4. The most surprising [change](Change) that stands out is the culprit. If none does, the change is *broad*.
 //! 5. One more list tells if most of a culprit's change is on one page.
+//!
+//! The coordinator finds the reason, and not each client, so that screens, mails and assistants agree, and the filter of a shared link applies.
 
 mod sentence;
 #[cfg(test)]

@@ -4,6 +4,9 @@
 //!
 //! The file contains only hashes, so its readers cannot use the tokens. Revoked tokens stay in it, and thus in lists, until they
 //! are deleted by hand.
+//!
+//! These tokens are not in the store, because a process that starts during an outage of the store would lock out the operator. They do not travel by
+//! gossip, because a revocation might not arrive.
 
 use crate::access::caller::Sites;
 use crate::access::token::{Scope, TokenHash, TokenId};

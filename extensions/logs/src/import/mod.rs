@@ -5,6 +5,8 @@
 //!
 //! The import also claims the chunk in the cluster's store. If another machine continues, it makes the same events of these lines, with the same identity.
 //! A live log has a chunk each second, so its import claims all further lines at once.
+//!
+//! Lines have no ids of their own, because an event with an id costs a whole block.
 
 mod batches;
 mod chunk;

@@ -3,6 +3,8 @@
 //! Backups share their objects, which are named `objects/<path>.<checksum>`. The path alone is not unique: after a restore,
 //! other commits take the same numbers.
 //!
+//! A backup leaves out the journals. Nodes trim them after each commit, so a copy of them would fit no copy of the store.
+//!
 //! Invariant: a manifest is written after all of its objects, and deleted before them.
 
 use super::manifest::{self, Manifest};

@@ -3,6 +3,9 @@
 //! The salted pages of `/a` are `/a#0` to `/a#15`. Canonical URLs have no fragment, so these names are unambiguous. A salted page has a shard as
 //! every page has, and code that stores, moves or counts pages needs to know nothing of salts. Only answers merge the pages into one URL. Salt 0 has
 //! the shard of the URL itself. Its presence tells that shard, and the code that merges its partials, that other shards have rows of the URL too.
+//!
+//! Do not change the default thresholds or remove the splitting, although one core can count more events than a URL gets. A repeated batch must make
+//! the same blocks in every release, or its events count twice. For the same reason, each batch decides alone, and no list of hot URLs is shared.
 
 use crate::data::blocks::sharding::ShardCount;
 use crate::data::frames::pages::SiteUrls;

@@ -1,4 +1,7 @@
 //! Active visitors: distinct visitors of the last five minutes, in intervals of ten seconds.
+//!
+//! A sketch cannot forget a visitor, and a sketch for each interval would allow no filters. So each event in memory has the number of its interval,
+//! and a query selects the events in the window.
 
 use crate::data::time::{BucketStart, EventTime};
 use std::time::Duration;

@@ -20,6 +20,9 @@
 //! Exits are views minus marks: none on `/a`, and one on `/b`. Bounces are starts minus the marks of first views: none. So no number waits
 //! for the end of a visit.
 //!
+//! Each event has the visit's last story, so conversions by story are plain sums, too. The coordinator takes the authors, section and tags from the
+//! views of that story, because they would need further dimensions on every event.
+//!
 //! Invariants:
 //! * Memory is limited by bytes. The visits whose last events are oldest are forgotten first, and then start again.
 //! * A mark has the URL and the dimensions of the previous view, and nothing of the next one but its time. If another process has placed the

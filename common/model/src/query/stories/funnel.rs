@@ -10,6 +10,9 @@
 //! 3. Days add up, and so do parts of the visitors. That bounds the memory, and a day that has ended is counted once.
 //!
 //! The day is that of the site's calendar, so that the days of a range add up, and each can be kept.
+//!
+//! The steps are computed when a query asks, so new steps cover the past and the events of servers. An edge that marked the progress of a visit would
+//! know neither.
 
 use super::fields::FactField;
 use super::goal::{GoalQuery, is_goal_filter};

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `time` | timestamp, ms, UTC | |
 //! | `site`, `url` | text | |
-//! | `kind` | text | NULL: a view |
+//! | `kind` | text | never NULL, although the type allows it; a view has `view` |
 //! | `visitor` | unsigned | hash of the visitor |
 //! | one per dimension of the schema | text | |
 //! | one per value of the schema | unsigned | |

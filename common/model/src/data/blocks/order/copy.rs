@@ -453,8 +453,8 @@ impl OrderCopy {
         self.winning_block(self.contest_id(shard), event)
     }
 
-    /// Returns the events that the winner of the current contest adds. That is usually just its own event. A correction from €1.00 to €9.90 adds two:
-    /// an `amount:purchase` of €9.90, and an `amount:refund:purchase` of €1.00.
+    /// Returns the events that the winner of the current contest adds. That is usually just its own event. A correction from €1.00 to €9.90 adds
+    /// two: an `amount:purchase` of €9.90, and an `amount:refund:purchase` of €1.00.
     fn winning_events(&self, mut event: v1::Event) -> Vec<v1::Event> {
         if let Some(kind) = &self.named_kind {
             event.kind = kind.clone().into();

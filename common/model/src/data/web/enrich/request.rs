@@ -1,4 +1,7 @@
 //! Classifies requests of a web server: pages that a person looked at, and all other requests.
+//!
+//! Most lines of a log are such other requests. They are kept, so that users can see what bots read, and can check that every line has counted. They
+//! have a kind of their own, so that numbers about people need no filter.
 
 use super::{PAGE, PageLoad, UserAgent};
 use crate::data::events::event::OTHER_REQUEST;

@@ -3,6 +3,9 @@
 //! A post has the state of an earlier reply and all pages since, so its events need no memory of the edge. Memory adds only further dimensions of
 //! marks, and the way to a host that cannot read the device's state.
 //!
+//! Only an edge can recognise a story, an error page or a campaign. So the tracker has no rules for visits, which could disagree with those of the
+//! edge.
+//!
 //! Invariant: the state has nothing from memory but one flag. Other people may share the device's address.
 
 use super::details::{self, LinkDetails};

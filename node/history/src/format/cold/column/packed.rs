@@ -5,6 +5,8 @@
 //! ```
 //!
 //! The visitor of an event depends on all events before it, and so does its bucket in a part of format 6. The sums and counts stand for those of earlier stripes.
+//!
+//! Large columns are packed instead of compressed, because decompression would take most of the time of a filtered query.
 
 use super::stripe::{Marks, STRIPE, Stripe, mark};
 use crate::format::cold::bitmap::{Bitmap, WORD, has_any};
