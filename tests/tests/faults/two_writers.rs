@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use futures::future::join_all;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -17,7 +18,7 @@ use tidemark_model::data::blocks::block::ProducerId;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::blocks::split::{SplitRules, split};
 use tidemark_model::data::events::event::TimeRules;
-use tidemark_model::data::time::{Clock as _, EventTime};
+use tidemark_model::data::time::{BucketStart, Clock as _, EventTime};
 use tidemark_node::NodeConfig;
 use tidemark_proto::v1;
 use tidemark_tests::clusters::in_process::{Cluster, TestClock};
@@ -92,6 +93,17 @@ impl BlockDistributor {
         hands
     }
 
+    /// Returns blocks with one more event in each bucket that has any.
+    fn touch_each_bucket(&mut self, now: EventTime) -> Vec<v1::Block> {
+        let times = self.events.iter().map(|event| EventTime::from_unix_ms(event.time_ms));
+        let buckets: BTreeSet<BucketStart> = times.map(BucketStart::containing).collect();
+        let numbers = self.events.len() as u64..;
+        let events = Vec::from_iter(numbers.zip(buckets).map(|(n, bucket)| event(n, bucket.time())));
+        self.seq += 1;
+        self.events.extend(events.clone());
+        blocks(self.seq, events, now)
+    }
+
     fn counts(&self) -> Counts {
         counts(&self.events)
     }
@@ -163,12 +175,17 @@ async fn two_write(seed: u64, fails: bool, compacts: bool) {
 
     let from = clock.now().minus(3 * DAY);
     let to = clock.now();
+    for cluster in [&one, &two] {
+        cluster.until_committed().await;
+    }
+    // A node that knows of no other one lists the store only every five minutes. But its own flush meets all earlier commits of the bucket.
+    let last_blocks = dealer.touch_each_bucket(clock.now());
+    for cluster in [&one, &two] {
+        send_blocks(&cluster.url(0), last_blocks.clone()).await;
+    }
     let union = dealer.counts();
-    // Each node answers with the other's commits after it has loaded them.
     for cluster in [&one, &two] {
         until_union_known(cluster, (from, to), &union).await;
-    }
-    for cluster in [&one, &two] {
         cluster.until_committed().await;
     }
     let reader = alone("reader", &store, &clock, |node| node.keep = Duration::ZERO).await;
