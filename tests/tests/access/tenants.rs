@@ -371,6 +371,9 @@ async fn odd_texts_and_pages_stay_texts_in_commands_notes_lists_and_csv() {
         printed("query --site a.example --by title --csv").await,
         printed("events --site a.example --csv").await,
         http.get("/v1/query?site=a.example&groupBy=title&format=csv&limit=all").await.1,
+        http.post("/v1/query?format=csv", json!({ "site": "a.example", "groupBy": ["title"] }).to_string())
+            .await
+            .1,
     ] {
         assert!(csv.contains(&title.replace(";=", ";'=")), "{csv}");
     }

@@ -63,9 +63,6 @@ impl FormatParameters {
 }
 
 impl CsvFormat {
-    /// Format for programs.
-    pub(super) const PLAIN: Self = Self { has_byte_order_mark: false };
-
     /// Completes the beginning of a file.
     pub(super) fn begin(self, csv: Vec<u8>) -> Vec<u8> {
         if self.has_byte_order_mark { [BYTE_ORDER_MARK, &csv].concat() } else { csv }
@@ -73,7 +70,7 @@ impl CsvFormat {
 }
 
 /// Returns `true` if `Accept` names CSV first.
-pub(super) fn accepts_csv(headers: &HeaderMap) -> bool {
+fn accepts_csv(headers: &HeaderMap) -> bool {
     let accepted = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok()).unwrap_or_default();
     accepted.trim_start().starts_with("text/csv")
 }

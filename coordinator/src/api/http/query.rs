@@ -2,9 +2,7 @@
 
 use super::app_state::AppState;
 use super::body::read_body;
-use super::csv::{
-    CORRECTIONS, CsvFormat, FormatParameters, HINT, TIMEZONE, TRUNCATED, accepts_csv, csv_headers, flag,
-};
+use super::csv::{CORRECTIONS, CsvFormat, FormatParameters, HINT, TIMEZONE, TRUNCATED, csv_headers, flag};
 use super::export::{all_pages, export, single_page};
 use super::params::{self, Pairs};
 use super::typed::TypedRequest;
@@ -41,11 +39,15 @@ pub(super) async fn post(
     body: Body,
 ) -> Result<Response, ApiError> {
     let (query, _memory) = read_query(&app, &caller, &headers, body).await?;
-    if let (Some(typed), _) = TypedRequest::take(Pairs::of(&uri)?, &headers)? {
+    let (typed, pairs) = TypedRequest::take(Pairs::of(&uri)?, &headers)?;
+    if let Some(typed) = typed {
         return answer_typed(app, query, caller, &Method::POST, typed).await;
     }
-    let csv = accepts_csv(&headers).then_some(CsvFormat::PLAIN);
-    answer(&app, query, &caller, csv).await
+    let mut format = FormatParameters::default();
+    for (name, value) in pairs {
+        format.take(name, value)?;
+    }
+    answer(&app, query, &caller, format.csv(&headers)?).await
 }
 
 /// Reads and parses the body of a query or screen. It takes memory as it arrives, so a slow sender holds up no other.

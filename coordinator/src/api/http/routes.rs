@@ -42,7 +42,7 @@ fn numbers() -> Routes<Arc<AppState>> {
         .route(
             Route::post("/v1/query", Requirement::QUERY, "Answer a query")
                 .manual("querying.md#fields")
-                .parameters(&[requests::TYPED_FORMAT.or_absent(), PARTIAL])
+                .parameters(&[FORMAT, BOM, PARTIAL])
                 .body(&[Json(requests::QUERY)])
                 .reply(200, &answer)
                 .asks_nodes(),
