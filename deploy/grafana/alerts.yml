@@ -268,7 +268,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ with $labels.node }}{{ . }}: {{ end }}An edge has evicted open visits or the ids of recent posts within the last hour."
-          description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge."
+          description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns."
           runbook: docs/runbook.md#tidemarkedgeevicts
 
       - alert: TidemarkDiskFilling

@@ -489,7 +489,7 @@ tests:
           - exp_labels: { severity: ticket, node: n1 }
             exp_annotations:
               summary: "n1: An edge has evicted open visits or the ids of recent posts within the last hour."
-              description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge."
+              description: "Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns."
               runbook: docs/runbook.md#tidemarkedgeevicts
 
   - name: TidemarkDiskFilling

@@ -41,7 +41,7 @@ tidemark_server::settings! {
         /// A longer time makes larger blocks, which cost nodes less. A shorter one replies sooner.
         pub batch_age: Duration = Duration::from_millis(10) => Flag::timeout().under("Edge"),
 
-        /// Number of proxies in front of the edge that add to X-Forwarded-For [default: those of --proxy-networks, and Cloudflare]
+        /// Number of proxies in front of the edge that add to X-Forwarded-For [default: those of --proxy-networks, Cloudflare and Fastly]
         ///
         /// The client's address is then that many entries from the end of the header, whoever sends it. 0 uses the address of the connection.
         /// If the number is too high, clients can forge their address.

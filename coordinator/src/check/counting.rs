@@ -78,8 +78,8 @@ fn shared_visitors(events: &[CountedEvent]) -> Option<Finding> {
                 "Many readers count as one: {crowded} of {arrivals} arrivals from outside the site belong to {}.",
                 counted(crowds.len(), "visitor")
             ),
-            "The edge probably sees the address of a proxy. Let the proxy send X-Forwarded-For, and set --trusted-proxies of the edge to \
-             the number of proxies. Behind a shield of Fastly, set Fastly-Client-IP only if fastly.ff.visits_this_service == 0.",
+            "The edge probably sees the address of a proxy. Let the proxy send X-Forwarded-For, and add its address to \
+             --proxy-networks of the edge unless it is private. Behind a shield of Fastly, set Fastly-Client-IP only if fastly.ff.visits_this_service == 0.",
         )
     })
 }

@@ -409,7 +409,7 @@ pub const CONDITIONS: &[Condition] = &[
         .alert(Alert::ticket("TidemarkMemoryFull", Warning, 10))
         .of_nodes(|node| node.near_limit("memory budget", node.health.memory_bytes, node.health.memory_budget_bytes)),
     Condition::new("edge-evicts", "An edge has evicted open visits or the ids of recent posts within the last hour")
-        .remedy("Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns, or add an edge.")
+        .remedy("Visits are split, and retries may count twice. Raise --memory-budget of the edge whose log warns.")
         .alert(Alert::ticket("TidemarkEdgeEvicts", Warning, 0))
         .of_nodes(|node| {
             let evictions = node.last_hour.evictions_at_edges;
