@@ -8,10 +8,12 @@
 mod lookup;
 mod question;
 mod rule;
+mod site_lists;
 
 pub use lookup::{Finding, Lookup, PageViews, Quality, Request};
 pub(crate) use question::viewers_measure;
 pub use question::{Days, FactSource, Question};
+pub use site_lists::{page_name, site_lists, split_page_name};
 
 use crate::data::calendar::{SiteCalendars, Timezone};
 use crate::data::events::list::ListDimension;

@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tidemark_model::data::web::canonical::first_site;
 use tidemark_model::pages::{Days, Fact, FactSource, Lookup, PageFacts, PageViews, is_name};
 use tidemark_model::query::stories::fields::FactsByUrl;
 use tidemark_model::query::{Field, Predicate, QueryError};
@@ -74,7 +75,8 @@ impl Pages {
     }
 }
 
-/// Returns some facts of pages, whose URLs are spelled as in the rows of answers.
+/// Returns some facts of pages, whose URLs are spelled as in the rows of answers. A list of sites takes
+/// [names of pages](tidemark_model::pages::page_name).
 pub(super) async fn lookup(
     asker: &Asker,
     site: &str,
@@ -140,11 +142,13 @@ impl<'a> FactFinder<'a> {
     fn new(asker: &'a Asker, site: &str, facts: &[Fact]) -> Self {
         // Beside headlines the other facts cost little, and all lists then share their entries.
         let facts = if facts.contains(&Fact::Title) { &Fact::ALL } else { facts };
+        // A saved group of the same sites may have another time zone than they have.
+        let calendar = asker.calendar(first_site(site));
         Self {
             asker,
             cache: &asker.screens().page_facts,
             key: Arc::new(SiteKey::new(site, asker.scope(), asker.settings_digest(site), facts)),
-            source: FactSource::new(site, asker.schema(), asker.calendar(site), asker.now()).only(facts),
+            source: FactSource::new(site, asker.schema(), calendar, asker.now()).only(facts),
             is_between_checks: false,
         }
     }

@@ -6,6 +6,7 @@ use futures::future::{BoxFuture, try_join_all};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tidemark_model::data::calendar::SiteCalendars;
+use tidemark_model::pages::site_lists;
 use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_model::query::stories::bylines::Bylines;
@@ -17,7 +18,7 @@ use tidemark_model::query::stories::selection::Selection;
 use tidemark_proto::v1;
 
 /// Each lookup takes several rounds, and a permit on each node.
-const SITES_AT_ONCE: usize = 4;
+const LOOKUPS_AT_ONCE: usize = 4;
 
 /// Answers a query that may name facts of pages.
 pub(super) async fn ask(asker: &Asker, query: &v1::Query) -> Result<v1::Answer, AnswerError> {
@@ -34,19 +35,28 @@ pub(super) fn answer<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Resu
             return select_and_regroup(asker, (*plan.wire).clone(), &plan.query).await;
         };
         let mut answer = select_and_regroup(asker, labels.rows.clone(), &plan.query).await?;
-        let lookup = match plan.query.site.only() {
-            Some(site) => Lookup::default().with(
-                site.to_owned(),
-                facts::for_list(asker, site, &labels.urls(&answer), &labels.facts()).await?,
-            ),
-            None => Lookup::run(asker, labels.pages(&answer)).await?,
-        };
-        labels.insert(&mut answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
-        for gap in &lookup.gaps {
-            add_gaps(&mut answer, gap);
-        }
+        add_labels(asker, &plan.query, &labels, &mut answer).await?;
         Ok(answer)
     })
+}
+
+/// Adds the labels of a query to the answer for its rows.
+pub(super) async fn add_labels(
+    asker: &Asker,
+    query: &Query,
+    labels: &Labels,
+    answer: &mut v1::Answer,
+) -> Result<(), AnswerError> {
+    let lookup = match query.site.only() {
+        Some(site) => Lookup::default()
+            .with(site, facts::for_list(asker, site, &labels.urls(answer), &labels.facts()).await?),
+        None => Lookup::run(asker, labels.pages(answer)).await?,
+    };
+    labels.insert(answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
+    for gap in &lookup.gaps {
+        add_gaps(answer, gap);
+    }
+    Ok(())
 }
 
 /// Like [`answer`], but it looks up only the pages whose views disagree.
@@ -128,7 +138,7 @@ async fn select(asker: &Asker, query: &mut v1::Query, parsed: &Query) -> Result<
     let lookup = if let Some(filters) = selection.search_filters(query)
         && let Some(matching) = facts::matching(asker, site, &filters).await?
     {
-        Lookup::default().with(site.to_owned(), matching)
+        Lookup::default().with(site, matching)
     } else {
         Lookup::run(asker, selection.pages()).await?
     };
@@ -219,24 +229,26 @@ struct Lookup {
 impl Lookup {
     async fn run(asker: &Asker, wanted: WantedPages) -> Result<Self, AnswerError> {
         let mut lookup = Self::default();
-        let names = Vec::from_iter(wanted.facts);
-        let mut sites: Vec<(&str, Vec<&str>)> = Vec::new();
-        for (site, urls) in &wanted.urls {
-            sites.push((site.as_str(), urls.iter().map(String::as_str).collect()));
-        }
-        for sites in sites.chunks(SITES_AT_ONCE) {
-            let asking: Vec<_> =
-                sites.iter().map(|(site, urls)| facts::lookup(asker, site, urls, &names)).collect();
-            let found = try_join_all(asking).await?;
-            for (&(site, _), pages) in sites.iter().zip(found) {
-                lookup = lookup.with(site.to_owned(), pages);
+        let wanted_facts = Vec::from_iter(wanted.facts.iter().copied());
+        let sizes = wanted.urls.iter().map(|(site, urls)| (site.as_str(), urls.len()));
+        for lists in site_lists(sizes, asker.calendars()).chunks(LOOKUPS_AT_ONCE) {
+            let names = Vec::from_iter(lists.iter().map(|list| wanted.names(list)));
+            let names =
+                Vec::from_iter(names.iter().map(|names| Vec::from_iter(names.iter().map(|name| &**name))));
+            let asking: Vec<_> = lists
+                .iter()
+                .zip(&names)
+                .map(|(list, names)| facts::lookup(asker, list, names, &wanted_facts))
+                .collect();
+            for (list, pages) in lists.iter().zip(try_join_all(asking).await?) {
+                lookup = lookup.with(list, pages);
             }
         }
         Ok(lookup)
     }
 
-    fn with(mut self, site: String, pages: facts::Pages) -> Self {
-        self.pages.0.insert(site, pages.by_url);
+    fn with(mut self, sites: &str, pages: facts::Pages) -> Self {
+        self.pages.add(sites, pages.by_url);
         self.gaps.extend(pages.gaps);
         self.lost.extend(pages.lost);
         self

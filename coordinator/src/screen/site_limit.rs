@@ -1,13 +1,21 @@
-//! The layer for `limitPerSite`. It asks each site by itself.
+//! The layer for `limitPerSite`.
+//!
+//! It asks for the first rows of all sites together. The largest sites have their share among these, and the others are asked again without them.
 
 use super::sites::{all, in_turns, passing, sum};
-use super::{Asker, Loaded, usual};
+use super::{Asker, Loaded, pages, usual};
 use crate::admission::rows_bytes;
 use crate::query::AnswerError;
+use tidemark_model::data::web::canonical::join_sites;
 use tidemark_model::plan::Plan;
+use tidemark_model::query::MAX_LIMIT;
+use tidemark_model::query::stories::labels::Labels;
+use tidemark_model::query::stories::sites::take_unfinished;
 use tidemark_proto::v1;
 
 const SITE: &str = "site";
+/// Rows of a query for each row that is wanted. More rows finish more sites at once.
+const ROWS_PER_SHARE: usize = 2;
 
 /// Answers a query that may have a limit for each site.
 pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
@@ -33,13 +41,41 @@ async fn ask_each(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError>
         return usual::answer(asker, &asker.plan(&v1::Query { limit_per_site: 0, ..(*plan.wire).clone() })?)
             .await;
     }
-    let answers = in_turns(sites.iter().map(|site| ask_site(asker, plan, site))).await?;
-    Ok(sum(&plan.wire, &answers))
+    let labels = Labels::split(&plan.wire, &plan.query.site);
+    let mut rows = labels.as_ref().map_or(&*plan.wire, |labels| &labels.rows).clone();
+    // The sites have passed these filters, which may list hundreds of others.
+    rows.filters.retain(|filter| filter.dimension != SITE);
+    let rows_plan = asker.plan(&rows)?;
+    let sites = Vec::from_iter(sites.iter().map(String::as_str));
+    let parts = sites.chunks(MAX_LIMIT / rows.limit_per_site as usize);
+    let answers = in_turns(parts.map(|sites| ask_sites(asker, &rows_plan, sites))).await?;
+    let mut answer = sum(&rows, &Vec::from_iter(answers.into_iter().flatten()));
+    if let Some(labels) = labels {
+        pages::add_labels(asker, &plan.query, &labels, &mut answer).await?;
+    }
+    Ok(answer)
 }
 
-async fn ask_site(asker: &Asker, plan: &Plan, site: &str) -> Result<v1::Answer, AnswerError> {
-    let mut query = v1::Query { limit: plan.wire.limit_per_site, limit_per_site: 0, ..plan.for_sites(site) };
-    // The site has passed these filters, which may list hundreds of others.
-    query.filters.retain(|filter| filter.dimension != SITE);
-    Box::pin(usual::answer(asker, &asker.plan(&query)?)).await
+/// Returns answers for disjoint sets of some sites. One answer must have room for the rows of all of them.
+async fn ask_sites(asker: &Asker, plan: &Plan, sites: &[&str]) -> Result<Vec<v1::Answer>, AnswerError> {
+    let per_site = plan.wire.limit_per_site as usize;
+    let mut answers = Vec::new();
+    let mut sites = sites.to_vec();
+    while !sites.is_empty() {
+        // With this many rows, at least one site has its share.
+        let limit = (ROWS_PER_SHARE * per_site * sites.len()).min(MAX_LIMIT) as u32;
+        let query = v1::Query { limit, limit_per_site: 0, ..plan.for_sites(&join_sites(&sites)) };
+        let mut answer = Box::pin(usual::answer(asker, &asker.plan(&query)?)).await?;
+        let unfinished = take_unfinished(&query, &mut answer, &sites, per_site);
+        if unfinished.len() == sites.len() {
+            return Err(AnswerError::Failed);
+        }
+        if let Some(facts) = answer.facts.as_mut().filter(|_| !answers.is_empty()) {
+            // The first answer has counted the events of all sites.
+            (facts.late, facts.rejected) = (0, 0);
+        }
+        answers.push(answer);
+        sites = unfinished;
+    }
+    Ok(answers)
 }

@@ -94,3 +94,46 @@ async fn a_list_of_sites_answers_like_one_site_with_all_their_events() {
     };
     Case::ONE_DAY.run(&mut cluster, check).await;
 }
+
+/// Returns seeded views of a site whose size grows with its seed. Sites share their URLs, and editors change headlines and authors.
+fn stated_views(site: &str, seed: u64, day: EventTime) -> Vec<Value> {
+    let mut events = Vec::new();
+    for at in 0..(2 + seed * seed / 2) {
+        let below = |end: u64, salt: u64| mix(seed << 32 | at << 8 | salt) % end;
+        let page = below(9, 1);
+        let authors = [json!("Ann"), json!(["Ann", site])];
+        events.push(json!({
+            "site": site, "url": format!("/{page}"), "time": day.plus(below(600, 2) as u32 * MINUTE).to_string(),
+            "visitor": format!("{seed} {}", below(40, 3)),
+            "dimensions": { "title": format!("{site} {page} {}", below(1 + page % 2, 4)), "author": authors[below(2, 5) as usize] },
+        }));
+    }
+    events
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_of_many_sites_has_its_own_first_pages_and_headlines() {
+    let mut cluster = Cluster::start(2, 8, clock(), relax_timeouts).await;
+    let day = days_before(clock().now(), 50);
+    let sites =
+        Vec::from_iter((1..20).map(|number| format!("{number}.example")).chain(["bücher.example".to_owned()]));
+    for (seed, site) in (0..).zip(&sites) {
+        post(&cluster, &stated_views(site, seed, day)).await;
+    }
+    cluster.set_records_of_sites([("19.example", moved("19.example", "/0", "/1"))].into()).await;
+
+    let check = async |cluster: &Cluster, _| {
+        let pages = "measures=views&groupBy=site,url,url.title,url.author";
+        let together = ask(cluster, "*", &format!("{pages}&limitPerSite=2&limit=100")).await;
+        let mut late = 0;
+        for site in &sites {
+            let own = ask(cluster, site, &format!("{pages}&limit=2")).await;
+            let rows = together["rows"].as_array().unwrap().iter().filter(|row| row[0] == *site);
+            assert_eq!(rows.cloned().collect::<Value>(), own["rows"], "{site}");
+            assert!(own["rows"][0][2].as_str().unwrap().starts_with(site), "{own}");
+            late += own["facts"]["late"].as_u64().unwrap();
+        }
+        assert_eq!(together["facts"]["late"], late);
+    };
+    Case::ONE_DAY.run(&mut cluster, check).await;
+}

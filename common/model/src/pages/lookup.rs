@@ -14,8 +14,7 @@ use super::{Fact, PageFacts, publication_time};
 use crate::data::time::EventTime;
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::Partial;
-use crate::query::stories::regroup::value;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -254,7 +253,8 @@ pub struct Lookup<'a> {
 }
 
 impl<'a> Lookup<'a> {
-    /// Starts with what is known about each of some distinct URLs, which are spelled as in the rows of answers.
+    /// Starts with what is known about each of some distinct URLs, which are spelled as in the rows of answers. For a list of sites they are
+    /// [names of pages](super::page_name).
     pub fn new(source: &'a FactSource, urls: &'a [&'a str], known: Vec<PageViews>) -> Self {
         assert_eq!(urls.len(), known.len(), "each URL has an entry");
         let pages = known.into_iter().map(|views| (Finding::default(), views)).collect();
@@ -287,7 +287,7 @@ impl<'a> Lookup<'a> {
     /// Returns the query of a request, and its [sought pages](crate::query::Query::sought_pages).
     pub fn query(&self, request: &Request) -> (v1::Query, Vec<u64>) {
         self.source
-            .query(request.question, request.pages.iter().map(|&page| self.urls[page].to_owned()).collect())
+            .query(request.question, &Vec::from_iter(request.pages.iter().map(|&page| self.urls[page])))
     }
 
     /// Takes the rows of a request, if there are any. Returns the bytes that it keeps of them.
@@ -297,7 +297,7 @@ impl<'a> Lookup<'a> {
         answer: Option<&Partial>,
         quality: Quality,
     ) -> usize {
-        let mut by_url = answer.map(viewed_rows).unwrap_or_default();
+        let mut by_url = answer.map(|answer| self.source.viewed_rows(answer)).unwrap_or_default();
         let mut bytes = 0;
         for page in pages {
             let rows = answer.zip(by_url.remove(self.urls[page]));
@@ -337,13 +337,4 @@ impl<'a> Lookup<'a> {
             None => vec![request],
         }
     }
-}
-
-/// Returns the rows with views by their URLs. Other kinds of events have rows, too.
-fn viewed_rows(answer: &Partial) -> HashMap<&str, Vec<usize>> {
-    let mut by_url: HashMap<&str, Vec<usize>> = HashMap::new();
-    for row in (0..answer.len()).filter(|&row| answer.measures[0].number(row) > 0) {
-        by_url.entry(value(answer, 0, row)).or_default().push(row);
-    }
-    by_url
 }

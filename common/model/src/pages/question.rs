@@ -3,21 +3,22 @@
 //! A question gets a row for each *variant* of a page: a combination of facts that some of its views state. Nearly all pages have one. Events are
 //! stored by page, so a node finds a variant as one run of equal values, however many views it has. Readers cost by their number.
 
-use super::Fact;
 use super::rule::{Step, Tally, Vote};
+use super::{Fact, page_name, split_page_name};
 use crate::data::calendar::Calendar;
 use crate::data::events::list::{MAX_GROUPED_ITEMS, SEPARATOR};
 use crate::data::frames::measure::MeasureColumn;
 use crate::data::frames::measure::unique::Unique;
 use crate::data::schema::{Aggregate, Measure, Schema};
 use crate::data::time::{BucketStart, EventTime, Granularity};
-use crate::data::web::canonical::site_name;
+use crate::data::web::canonical::{is_site_list, join_sites, site_name};
 use crate::query::MAX_LIMIT;
 use crate::query::partial::{Partial, counted_hash};
 use crate::query::stories::regroup::value;
 use crate::query::stories::with_all_rows;
+use std::borrow::Cow;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::time::Duration;
 use tidemark_proto::v1;
@@ -54,7 +55,7 @@ impl Days {
     pub const ALL: [Self; 4] = [Self::LastHours, Self::EarlierToday, Self::Week, Self::Older];
 }
 
-/// Views of a site, up to the end of today.
+/// Views of a site or a [list of sites](super::site_lists()), up to the end of today.
 #[derive(Debug)]
 pub struct FactSource {
     site: String,
@@ -203,9 +204,10 @@ impl FactSource {
         v1::Query { group_by: Vec::new(), ..self.views_by_url(range, Vec::new()) }
     }
 
-    /// Returns the wanted fact if it is the only one, and the summaries of history list it for each page.
+    /// Returns the wanted fact if it is the only one, and the summaries of history list it for each page of a single site.
     pub fn summarized_fact(&self) -> Option<Fact> {
-        matches!(self.facts[..], [Fact::Author | Fact::Section]).then(|| self.facts[0])
+        let is_listed = matches!(self.facts[..], [Fact::Author | Fact::Section]) && !is_site_list(&self.site);
+        is_listed.then(|| self.facts[0])
     }
 
     /// Returns the query of a question for stored sums that know no kinds; `None` if it is the same.
@@ -216,18 +218,36 @@ impl FactSource {
 
     /// Returns the query of a question, and its [sought pages](crate::query::Query::sought_pages). Their rows keep whole lists, which tell
     /// co-authors from a corrected name.
-    pub(super) fn query(&self, question: Question, urls: Vec<String>) -> (v1::Query, Vec<u64>) {
-        let site = site_name(&self.site);
-        let mut sought = Vec::from_iter(urls.iter().map(|url| counted_hash(&site, url)));
+    pub(super) fn query(&self, question: Question, names: &[&str]) -> (v1::Query, Vec<u64>) {
+        let pages = Vec::from_iter(names.iter().map(|name| split_page_name(&self.site, name)));
+        let mut sought = Vec::from_iter(pages.iter().map(|(site, url)| counted_hash(&site_name(site), url)));
         sought.sort_unstable();
-        let listed = v1::Filter { dimension: "url".to_owned(), r#in: urls, ..v1::Filter::default() };
+        let urls = BTreeSet::from_iter(pages.iter().map(|&(_, url)| url)).into_iter().map(str::to_owned);
+        let listed =
+            v1::Filter { dimension: "url".to_owned(), r#in: urls.collect(), ..v1::Filter::default() };
         let mut query = self.views_by_url(&question.range(), vec![listed]);
         query.granularity = question.granularity().name().to_owned();
         query.group_by.extend(self.grouped_facts(question).iter().map(|fact| fact.name().to_owned()));
+        if is_site_list(&self.site) {
+            query.site = join_sites(pages.iter().map(|&(site, _)| site));
+            query.group_by.push("site".to_owned());
+        }
         if question.counts_readers() {
             query.measures.push(if self.has_views { VIEWERS } else { &self.visitors }.to_owned());
         }
         (with_all_rows(query), sought)
+    }
+
+    /// Returns the rows with views by the names of their pages, given the answer to a question. Other kinds of events have rows, too.
+    pub(super) fn viewed_rows<'a>(&self, answer: &'a Partial) -> HashMap<Cow<'a, str>, Vec<usize>> {
+        let mut by_name: HashMap<Cow<'a, str>, Vec<usize>> = HashMap::new();
+        // Only the answer for a list needs the site, and has it as its last group.
+        let site_group = answer.groups.len() - 1;
+        for row in (0..answer.len()).filter(|&row| answer.measures[0].number(row) > 0) {
+            let name = page_name(&self.site, value(answer, site_group, row), value(answer, 0, row));
+            by_name.entry(name).or_default().push(row);
+        }
+        by_name
     }
 
     /// Returns the steps of a page, the latest first, given its rows in the answer to a question.

@@ -6,11 +6,13 @@ use crate::data::events::list::Items;
 use crate::data::excerpt::quoted;
 use crate::data::frames::cardinality::OTHER;
 use crate::data::schema::{PREVIOUS_URL, Schema};
+use crate::data::web::canonical::{is_site_list, listed_sites};
 use crate::data::web::visits::{RECENT_STORY, VISIT_ENTRY, VISIT_STORY};
-use crate::pages::{Fact, PageFacts, is_name};
+use crate::pages::{Fact, PageFacts, is_name, page_name, split_page_name};
 use crate::query::condition::{format_value, read_list};
 use crate::query::{DateField, Field, Predicate, QueryError, limits};
 use smallvec::SmallVec;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use tidemark_proto::v1;
@@ -93,6 +95,19 @@ pub struct KnownPages(pub BTreeMap<String, FactsByUrl>);
 pub type FactsByUrl = Arc<HashMap<String, Arc<PageFacts>>>;
 
 impl KnownPages {
+    /// Adds the result of the lookup for a site or a list of sites.
+    pub fn add(&mut self, list: &str, pages: FactsByUrl) {
+        if !is_site_list(list) {
+            self.0.insert(list.to_owned(), pages);
+            return;
+        }
+        for (name, facts) in pages.iter() {
+            let (site, url) = split_page_name(list, name);
+            Arc::make_mut(self.0.entry(site.to_owned()).or_default())
+                .insert(url.to_owned(), Arc::clone(facts));
+        }
+    }
+
     pub(super) fn get(&self, site: &str, url: &str) -> &PageFacts {
         self.0.get(site).and_then(|pages| pages.get(url)).map_or(PageFacts::none(), Arc::as_ref)
     }
@@ -108,6 +123,15 @@ pub struct WantedPages {
 }
 
 impl WantedPages {
+    /// Returns the names of the pages in the lookup for a site or a list of sites.
+    pub fn names(&self, list: &str) -> Vec<Cow<'_, str>> {
+        let mut names = Vec::new();
+        for site in listed_sites(list) {
+            names.extend(self.urls.get(site).into_iter().flatten().map(|url| page_name(list, site, url)));
+        }
+        names
+    }
+
     pub(super) fn add(&mut self, site: &str, url: &str) {
         let is_listed = self.urls.get(site).is_some_and(|urls| urls.contains(url));
         if !is_listed && is_name(url) {

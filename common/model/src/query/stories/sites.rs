@@ -1,7 +1,7 @@
 //! Answers about several sites that are put together from those about some of them.
 
 use super::goal::has_goal;
-use super::{SITE, first_group, order_and_limit, position, rank, text};
+use super::{SITE, first_group, order_and_limit, position, rank, row_limit, text};
 use crate::data::calendar::Calendar;
 use crate::data::schema::Schema;
 use crate::query::{MAX_LIMIT, QueryError};
@@ -28,6 +28,31 @@ pub fn has_limit_per_site(query: &v1::Query, schema: &Schema) -> Result<bool, Qu
         _ => return Ok(true),
     };
     Err(QueryError::new("limitPerSite", problem))
+}
+
+/// Keeps the first `per_site` rows of each site. Returns the sites that may have lost some of these to the query's limit, and removes their rows.
+///
+/// The rows are ordered. So a site has its first rows if the answer has enough of them, or if the limit has cut none.
+pub fn take_unfinished<'a>(
+    query: &v1::Query,
+    answer: &mut v1::Answer,
+    sites: &[&'a str],
+    per_site: usize,
+) -> Vec<&'a str> {
+    let column = position(&query.group_by, SITE).unwrap_or_default();
+    let is_cut = answer.rows.len() >= row_limit(query);
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    answer.rows.retain(|row| {
+        let count = counts.entry(text(row, column).to_owned()).or_default();
+        *count += 1;
+        *count <= per_site
+    });
+    if !is_cut {
+        return Vec::new();
+    }
+    let is_finished = |site: &str| counts.get(site).is_some_and(|&count| count >= per_site);
+    answer.rows.retain(|row| is_finished(text(row, column)));
+    sites.iter().copied().filter(|site| !is_finished(site)).collect()
 }
 
 /// Returns true if each row of the answer belongs to one site.
@@ -121,6 +146,17 @@ mod tests {
                 .into(),
         });
         v1::Answer { rows: rows.collect(), ..v1::Answer::default() }
+    }
+
+    #[test]
+    fn a_site_is_unfinished_if_the_limit_may_have_cut_its_first_rows() {
+        let rows = [("a", 9), ("a", 8), ("b", 7), ("a", 6)];
+        for (limit, kept, unfinished) in [(4, 2, &["b", "c"][..]), (5, 3, &[])] {
+            let query = v1::Query { group_by: vec![SITE.to_owned()], limit, ..v1::Query::default() };
+            let mut first = answer(&rows);
+            assert_eq!(take_unfinished(&query, &mut first, &["a", "b", "c"], 2), unfinished);
+            assert_eq!(first.rows, answer(&rows[..kept]).rows);
+        }
     }
 
     #[test]
