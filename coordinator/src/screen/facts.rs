@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tidemark_model::data::web::canonical::first_site;
+use tidemark_model::data::web::canonical::{first_site, is_site_list};
 use tidemark_model::pages::{Days, Fact, FactSource, Lookup, PageFacts, PageViews, is_name};
 use tidemark_model::query::stories::fields::FactsByUrl;
 use tidemark_model::query::{Field, Predicate, QueryError};
@@ -140,8 +140,9 @@ struct FactFinder<'a> {
 
 impl<'a> FactFinder<'a> {
     fn new(asker: &'a Asker, site: &str, facts: &[Fact]) -> Self {
-        // Beside headlines the other facts cost little, and all lists then share their entries.
-        let facts = if facts.contains(&Fact::Title) { &Fact::ALL } else { facts };
+        // Beside headlines the other facts cost little, and all lists then share their entries. That does not hold for small sites, where each
+        // column costs the same.
+        let facts = if facts.contains(&Fact::Title) && !is_site_list(site) { &Fact::ALL } else { facts };
         // A saved group of the same sites may have another time zone than they have.
         let calendar = asker.calendar(first_site(site));
         Self {

@@ -115,8 +115,9 @@ fn stated_views(site: &str, seed: u64, day: EventTime) -> Vec<Value> {
 async fn each_of_many_sites_has_its_own_first_pages_and_headlines() {
     let mut cluster = Cluster::start(2, 8, clock(), relax_timeouts).await;
     let day = days_before(clock().now(), 50);
-    let sites =
-        Vec::from_iter((1..20).map(|number| format!("{number}.example")).chain(["bücher.example".to_owned()]));
+    let sites = Vec::from_iter(
+        (1..20).map(|number| format!("{number}.example")).chain(["bücher.example".to_owned()]),
+    );
     for (seed, site) in (0..).zip(&sites) {
         post(&cluster, &stated_views(site, seed, day)).await;
     }

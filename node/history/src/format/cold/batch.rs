@@ -152,7 +152,7 @@ impl ColdBatch {
 
     fn open(&self, site: usize, parts: &FetchedRanges) -> Result<SharedSection<'_>, SegmentError> {
         let reader = match self.index(site)? {
-            Some(index) => SectionReader::with_index(&self.footer, Arc::clone(index), parts.clone())?,
+            Some(index) => SectionReader::with_index(&self.footer, Arc::clone(index), parts.clone()),
             None => SectionReader::open(&self.footer, site, parts.clone())?,
         };
         Ok(SharedSection::new(&self.footer.site(site).name, reader, &self.allowance))

@@ -8,9 +8,11 @@ use crate::format::FormatError;
 use crate::format::compressor::{Compressor, Content};
 use bytes::Bytes;
 use prost::encoding::{decode_varint, encode_varint};
+use std::cell::RefCell;
 use std::io;
 use tidemark_model::data::frames::rows::builder::PackedTexts;
 use tidemark_model::data::web::canonical::MAX_URL_BYTES;
+use zstd::zstd_safe::DCtx;
 
 /// Best compression of Zstandard: a block of 128 KiB takes at least four bytes.
 const MAX_RATIO: u64 = 32 << 10;
@@ -101,66 +103,61 @@ fn shorter_form(bytes: &[u8], compressed: &[u8]) -> Vec<u8> {
     chunk
 }
 
-pub(super) struct Decoder(zstd::bulk::Decompressor<'static>);
+thread_local! {
+    /// A new context costs as much as the chunks of a small site.
+    static CONTEXT: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
+}
 
-impl Decoder {
-    pub(super) fn new() -> Result<Self, FormatError> {
-        Ok(Self(zstd::bulk::Decompressor::new().map_err(|error| error.to_string())?))
-    }
+pub(super) fn decode_numbers(chunk: Bytes, len: usize) -> Result<Numbers, FormatError> {
+    let mut rest = &chunk[..];
+    // The hashes of visitors do not compress, and need no copy.
+    let is_plain = read_size(&mut rest) == Some(rest.len());
+    let planes =
+        if is_plain { chunk.slice_ref(rest) } else { decode_at_most(&chunk, 8 * len as u64)?.into() };
+    Ok(Numbers::from_planes(planes, len).ok_or(MALFORMED)?)
+}
 
-    pub(super) fn numbers(&mut self, chunk: Bytes, len: usize) -> Result<Numbers, FormatError> {
-        let mut rest = &chunk[..];
-        // The hashes of visitors do not compress, and need no copy.
-        let is_plain = read_size(&mut rest) == Some(rest.len());
-        let planes =
-            if is_plain { chunk.slice_ref(rest) } else { self.at_most(&chunk, 8 * len as u64)?.into() };
-        Ok(Numbers::from_planes(planes, len).ok_or(MALFORMED)?)
+/// Decodes at most `most` texts.
+pub(super) fn decode_texts(chunk: &[u8], most: usize) -> Result<PackedTexts, FormatError> {
+    let mut bytes = decode_at_most(chunk, max_text_bytes(most))?;
+    let mut rest = bytes.as_slice();
+    let count = decode_varint(&mut rest)
+        .ok()
+        .filter(|&count| count <= rest.len().min(most) as u64)
+        .ok_or(MALFORMED)?;
+    let mut ends = Vec::with_capacity(count as usize);
+    let mut end = 0_usize;
+    for _ in 0..count {
+        end = end.saturating_add(decode_varint(&mut rest).map_err(|_| MALFORMED)? as usize);
+        ends.push(end);
     }
+    // The texts stay in their buffer: new pages would cost as much as decompression.
+    let lengths = bytes.len() - rest.len();
+    bytes.drain(..lengths);
+    Ok(String::from_utf8(bytes).ok().and_then(|text| PackedTexts::from_ends(text, ends)).ok_or(MALFORMED)?)
+}
 
-    /// Decodes at most `most` texts.
-    pub(super) fn texts(&mut self, chunk: &[u8], most: usize) -> Result<PackedTexts, FormatError> {
-        let mut bytes = self.at_most(chunk, max_text_bytes(most))?;
-        let mut rest = bytes.as_slice();
-        let count = decode_varint(&mut rest)
-            .ok()
-            .filter(|&count| count <= rest.len().min(most) as u64)
-            .ok_or(MALFORMED)?;
-        let mut ends = Vec::with_capacity(count as usize);
-        let mut end = 0_usize;
-        for _ in 0..count {
-            end = end.saturating_add(decode_varint(&mut rest).map_err(|_| MALFORMED)? as usize);
-            ends.push(end);
-        }
-        // The texts stay in their buffer: new pages would cost as much as decompression.
-        let lengths = bytes.len() - rest.len();
-        bytes.drain(..lengths);
-        Ok(String::from_utf8(bytes)
-            .ok()
-            .and_then(|text| PackedTexts::from_ends(text, ends))
-            .ok_or(MALFORMED)?)
-    }
+pub(super) fn decode_bytes(chunk: &[u8]) -> Result<Vec<u8>, FormatError> {
+    decode_at_most(chunk, u64::MAX)
+}
 
-    pub(super) fn bytes(&mut self, chunk: &[u8]) -> Result<Vec<u8>, FormatError> {
-        self.at_most(chunk, u64::MAX)
+fn decode_at_most(mut chunk: &[u8], most_bytes: u64) -> Result<Vec<u8>, FormatError> {
+    if chunk.is_empty() {
+        return Ok(Vec::new());
     }
-
-    fn at_most(&mut self, mut chunk: &[u8], most_bytes: u64) -> Result<Vec<u8>, FormatError> {
-        if chunk.is_empty() {
-            return Ok(Vec::new());
-        }
-        let len = read_size(&mut chunk).filter(|&len| len as u64 <= most_bytes).ok_or(MALFORMED)?;
-        if chunk.len() == len {
-            return Ok(chunk.to_vec());
-        }
-        // The buffer is allocated before any byte is read. The frame states its size, too.
-        if !matches!(zstd::zstd_safe::get_frame_content_size(chunk), Ok(Some(size)) if size == len as u64) {
-            return Err(MALFORMED.into());
-        }
-        let mut bytes: Vec<u8> = Vec::new();
-        bytes.try_reserve_exact(len).map_err(|_| "a chunk does not fit into memory")?;
-        self.0.decompress_to_buffer(chunk, &mut bytes).ok().filter(|&size| size == len).ok_or(MALFORMED)?;
-        Ok(bytes)
+    let len = read_size(&mut chunk).filter(|&len| len as u64 <= most_bytes).ok_or(MALFORMED)?;
+    if chunk.len() == len {
+        return Ok(chunk.to_vec());
     }
+    // The buffer is allocated before any byte is read. The frame states its size, too.
+    if !matches!(zstd::zstd_safe::get_frame_content_size(chunk), Ok(Some(size)) if size == len as u64) {
+        return Err(MALFORMED.into());
+    }
+    let mut bytes: Vec<u8> = Vec::new();
+    bytes.try_reserve_exact(len).map_err(|_| "a chunk does not fit into memory")?;
+    let size = CONTEXT.with_borrow_mut(|context| context.decompress(&mut bytes, chunk));
+    size.ok().filter(|&size| size == len).ok_or(MALFORMED)?;
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -171,27 +168,26 @@ mod tests {
     #[test]
     fn more_or_longer_texts_than_the_index_allows_are_refused() {
         let mut encoder = Encoder::new().unwrap();
-        let mut decoder = Decoder::new().unwrap();
         let longest = "x".repeat(MAX_URL_BYTES);
         let three = encoder.texts(&[longest.as_str(); 3]).unwrap();
-        assert!(decoder.texts(&three, 3).is_ok());
-        assert!(decoder.texts(&three, 2).is_err());
+        assert!(decode_texts(&three, 3).is_ok());
+        assert!(decode_texts(&three, 2).is_err());
         // The count and the length take three bytes.
         let fitting = "x".repeat(max_text_bytes(1) as usize - 3);
-        assert!(decoder.texts(&encoder.texts(&[&fitting]).unwrap(), 1).is_ok());
+        assert!(decode_texts(&encoder.texts(&[&fitting]).unwrap(), 1).is_ok());
         let too_long = fitting + "x";
         assert!(encoder.texts(&[&too_long]).is_err());
         let mut unchecked: Vec<u8> = vec![1];
         encode_varint(too_long.len() as u64, &mut unchecked);
         unchecked.extend_from_slice(too_long.as_bytes());
-        assert!(decoder.texts(&encoder.bytes(&unchecked).unwrap(), 1).is_err());
+        assert!(decode_texts(&encoder.bytes(&unchecked).unwrap(), 1).is_err());
     }
 
     #[test]
     fn only_the_best_compression_limits_the_size_of_a_chunk() {
         let equal = vec![7; 8 << 20];
         let chunk = Encoder::new().unwrap().bytes(&equal).unwrap();
-        assert!(Decoder::new().unwrap().bytes(&chunk).unwrap() == equal);
+        assert!(decode_bytes(&chunk).unwrap() == equal);
         for (size, is_possible) in [(2 << 30, true), ((2 << 30) + 1, false)] {
             let mut chunk: Vec<u8> = Vec::new();
             encode_varint(size, &mut chunk);
@@ -207,7 +203,7 @@ mod tests {
             let numbers: Vec<u64> = (0..len as u64).map(|at| at * at % 70_001).collect();
             let chunk = encoder.numbers(&numbers).unwrap();
             assert!(chunk.len() < 3 * len);
-            assert!(Decoder::new().unwrap().numbers(chunk.into(), len).unwrap().to_wide() == numbers);
+            assert!(decode_numbers(chunk.into(), len).unwrap().to_wide() == numbers);
         }
     }
 
@@ -215,19 +211,17 @@ mod tests {
         #[test]
         fn numbers_and_texts_come_back(numbers in prop::collection::vec(any::<u64>(), 0..200), shift in 0..64_u32, texts: Vec<String>) {
             let mut encoder = Encoder::new().unwrap();
-            let mut decoder = Decoder::new().unwrap();
             let numbers: Vec<u64> = numbers.iter().map(|number| number >> shift).collect();
-            prop_assert_eq!(&decoder.numbers(encoder.numbers(&numbers).unwrap().into(), numbers.len()).unwrap().to_wide(), &numbers);
+            prop_assert_eq!(&decode_numbers(encoder.numbers(&numbers).unwrap().into(), numbers.len()).unwrap().to_wide(), &numbers);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
-            let decoded = decoder.texts(&encoder.texts(&texts).unwrap(), texts.len()).unwrap();
+            let decoded = decode_texts(&encoder.texts(&texts).unwrap(), texts.len()).unwrap();
             prop_assert_eq!(decoded.iter().collect::<Vec<_>>(), texts);
         }
 
         #[test]
         fn any_bytes_give_the_declared_number_of_values_or_an_error(bytes: Vec<u8>, len in 0..50_usize) {
-            let mut decoder = Decoder::new().unwrap();
-            prop_assert!(decoder.numbers(bytes.clone().into(), len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
-            prop_assert!(decoder.texts(&bytes, len).ok().is_none_or(|texts| texts.iter().count() <= bytes.len().min(len)));
+            prop_assert!(decode_numbers(bytes.clone().into(), len).ok().is_none_or(|numbers| numbers.to_wide().len() == len));
+            prop_assert!(decode_texts(&bytes, len).ok().is_none_or(|texts| texts.iter().count() <= bytes.len().min(len)));
         }
     }
 }

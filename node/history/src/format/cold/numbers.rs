@@ -190,7 +190,7 @@ pub(super) fn gather<T: Copy>(column: &[T], positions: &[u32]) -> Vec<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::codec::{Decoder, Encoder};
+    use super::super::codec::{Encoder, decode_numbers};
     use super::*;
     use proptest::prelude::*;
 
@@ -204,7 +204,7 @@ mod tests {
         ) {
             let plain: Vec<u64> = small.iter().map(|number| number * factor).collect();
             let chunk = Encoder::new().unwrap().numbers(&plain).unwrap();
-            let numbers = Decoder::new().unwrap().numbers(chunk.into(), plain.len()).unwrap().part(1..plain.len());
+            let numbers = decode_numbers(chunk.into(), plain.len()).unwrap().part(1..plain.len());
             let plain = &plain[1..];
             let wanted: Vec<u32> = (0..513).filter(|number| listed.contains(number) != is_negated).collect();
             let expected: Vec<u32> = (0..plain.len() as u32).filter(|&at| wanted.contains(&(plain[at as usize] as u32))).collect();

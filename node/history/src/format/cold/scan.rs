@@ -325,9 +325,9 @@ impl SiteScan<'_, '_> {
             by_span.entry(span).or_default().merge(self.section.merged_facts(slice)?);
             return Ok(());
         }
-        self.section.read_facts(slice, |bucket, facts| {
-            if let Some(span) = self.plan.span_of(bucket) {
-                by_span.entry(span).or_default().merge(facts);
+        self.section.read_facts(slice, |fact| {
+            if let Some(span) = self.plan.span_of(fact.bucket) {
+                fact.add_to(by_span.entry(span).or_default());
             }
         })
     }

@@ -8,7 +8,7 @@ mod visitors;
 pub(super) use texts::{TEXTS_PER_PART, Texts};
 pub(super) use visitors::VisitorList;
 
-use super::codec::{Decoder, plain_bytes};
+use super::codec::{decode_bytes, decode_numbers, plain_bytes};
 use super::column::{Column, PackedColumn};
 use super::footer::{
     Chunk, ColdFooter, Entries, EventColumn, EventsPlace, FieldPart, IndexedSlice, SectionIndex, SummaryPlace,
@@ -38,6 +38,37 @@ pub(super) const NEWEST: u64 = 3;
 /// Plus the number of the reason.
 pub(super) const REJECTED: u64 = 4;
 
+/// One number of the [`SiteFacts`] of a bucket.
+#[derive(Clone, Copy)]
+pub(super) struct StoredFact {
+    pub(super) bucket: BucketStart,
+    kind: u64,
+    number: u64,
+}
+
+impl StoredFact {
+    pub(super) fn add_to(self, facts: &mut SiteFacts) {
+        let Self { bucket, kind, number } = self;
+        let start_ms = bucket.time().as_unix_ms();
+        match kind {
+            COUNTED => {
+                facts.counted += number;
+                facts.newest_event_ms = facts.newest_event_ms.max(Some(start_ms));
+            }
+            LATE => facts.late += number,
+            DUPLICATE => facts.duplicate += number,
+            NEWEST => {
+                let newest_ms = start_ms + (number % u64::from(1000 * BUCKET_SECONDS)) as i64;
+                facts.newest_event_ms = facts.newest_event_ms.max(Some(newest_ms));
+            }
+            _ => {
+                let reason = i32::try_from(kind - REJECTED).ok().and_then(|reason| reason.try_into().ok());
+                *facts.rejected.entry(reason.unwrap_or_default()).or_default() += number;
+            }
+        }
+    }
+}
+
 pub(super) const NO_KEY: &str = "an event has no key";
 pub(super) const NO_VALUE: &str = "the values of its events are malformed";
 pub(super) const NO_BUCKET: &str = "an event has no bucket";
@@ -53,7 +84,6 @@ pub(crate) struct SectionReader {
     pub(super) footer: ColdFooter,
     pub(super) index: Arc<SectionIndex>,
     parts: FetchedRanges,
-    decoder: Decoder,
     texts: HashMap<usize, Arc<Texts>>,
     site_totals: HashMap<usize, MeasureColumn>,
     /// By [`slot`]: the chunk that was decoded last.
@@ -94,19 +124,14 @@ impl SectionReader {
         } else {
             site.index.clone()
         };
-        Self::with_index(footer, footer.decode_index(position, &index)?, parts)
+        Ok(Self::with_index(footer, footer.decode_index(position, &index)?, parts))
     }
 
-    pub(super) fn with_index(
-        footer: &ColdFooter,
-        index: Arc<SectionIndex>,
-        parts: FetchedRanges,
-    ) -> Result<Self, SegmentError> {
-        Ok(Self {
+    pub(super) fn with_index(footer: &ColdFooter, index: Arc<SectionIndex>, parts: FetchedRanges) -> Self {
+        Self {
             index,
             footer: footer.clone(),
             parts,
-            decoder: Decoder::new().map_err(|error| error.unreadable(footer.path()))?,
             texts: HashMap::default(),
             site_totals: HashMap::default(),
             numbers: HashMap::default(),
@@ -116,7 +141,7 @@ impl SectionReader {
             list: Default::default(),
             decoded_bytes: 0,
             memory: MemoryMeter::default(),
-        })
+        }
     }
 
     /// Returns a reader that reserves the memory of the chunks that it keeps.
@@ -142,7 +167,7 @@ impl SectionReader {
             keys.push(of_field);
         }
         let mut facts: BTreeMap<BucketStart, SiteFacts> = BTreeMap::new();
-        self.read_facts(slice, |bucket, more| facts.entry(bucket).or_default().merge(more))?;
+        self.read_facts(slice, |fact| fact.add_to(facts.entry(fact.bucket).or_default()))?;
         let events = slice.events.as_ref().map(|place| self.events(slice, place)).transpose()?;
         Ok(Slice { head: slice.head, keys, facts, events, totals: self.totals(slice)? })
     }
@@ -296,7 +321,7 @@ impl SectionReader {
     pub(super) fn merged_facts(&mut self, slice: &IndexedSlice) -> Result<&SiteFacts, SegmentError> {
         if self.merged_facts.0 != slice.facts {
             let mut all = SiteFacts::default();
-            self.read_facts(slice, |_, facts| all.merge(facts))?;
+            self.read_facts(slice, |fact| fact.add_to(&mut all))?;
             self.merged_facts = (slice.facts.clone(), all);
         }
         Ok(&self.merged_facts.1)
@@ -306,7 +331,7 @@ impl SectionReader {
     pub(super) fn read_facts(
         &mut self,
         slice: &IndexedSlice,
-        mut add: impl FnMut(BucketStart, &SiteFacts),
+        mut add: impl FnMut(StoredFact),
     ) -> Result<(), SegmentError> {
         let offsets = self.numbers(Chunk::Facts(0), &slice.facts)?;
         let kinds = self.numbers(Chunk::Facts(1), &slice.facts)?;
@@ -318,24 +343,7 @@ impl SectionReader {
             if offset >= u64::from(slice.head.bucket_count()) || number > u64::from(u32::MAX) << 4 {
                 return Err(self.invalid("a fact is out of range"));
             }
-            let bucket = slice.head.bucket_at(offset as u32);
-            let start_ms = bucket.time().as_unix_ms();
-            let mut facts = SiteFacts::default();
-            match kind {
-                COUNTED => facts = SiteFacts { counted: number, newest_event_ms: Some(start_ms), ..facts },
-                LATE => facts.late = number,
-                DUPLICATE => facts.duplicate = number,
-                NEWEST => {
-                    facts.newest_event_ms =
-                        Some(start_ms + (number % u64::from(1000 * BUCKET_SECONDS)) as i64)
-                }
-                _ => {
-                    let reason =
-                        i32::try_from(kind - REJECTED).ok().and_then(|reason| reason.try_into().ok());
-                    facts.rejected.insert(reason.unwrap_or_default(), number);
-                }
-            }
-            add(bucket, &facts);
+            add(StoredFact { bucket: slice.head.bucket_at(offset as u32), kind, number });
         }
         Ok(())
     }
@@ -365,11 +373,8 @@ impl SectionReader {
     ) -> Result<MeasureColumn, SegmentError> {
         self.reserve_decoded(chunk, bytes)?;
         let aggregate = &self.footer.schema().measures()[measure].aggregate;
-        let wire = self
-            .decoder
-            .bytes(bytes)
-            .ok()
-            .and_then(|bytes| v1::MeasureColumn::decode(Bytes::from(bytes)).ok());
+        let wire =
+            decode_bytes(bytes).ok().and_then(|bytes| v1::MeasureColumn::decode(Bytes::from(bytes)).ok());
         let column = wire.and_then(|wire| MeasureColumn::from_wire(wire, aggregate, rows));
         column.ok_or_else(|| self.invalid("the totals of a site are malformed"))
     }
@@ -503,7 +508,7 @@ impl SectionReader {
         if self.numbers.get(&slot).is_none_or(|(decoded, _)| *decoded != chunk) {
             let bytes = self.bytes(chunk)?;
             self.reserve_decoded(chunk, &bytes)?;
-            let numbers = self.decoder.numbers(bytes, self.index.lengths[entries.list]);
+            let numbers = decode_numbers(bytes, self.index.lengths[entries.list]);
             self.numbers
                 .insert(slot, (chunk, numbers.map_err(|error| error.unreadable(self.footer.path()))?));
         }

@@ -8,7 +8,7 @@
 
 use super::SectionReader;
 use crate::format::SegmentError;
-use crate::format::cold::codec::{Encoder, IN_PARTS};
+use crate::format::cold::codec::{self, Encoder, IN_PARTS};
 use crate::format::cold::footer::{Chunk, FieldPart};
 use crate::format::cold::slice::URL;
 use bytes::Bytes;
@@ -185,7 +185,7 @@ impl SectionReader {
     fn decode_texts(&mut self, bytes: &[u8], most: usize) -> Result<PackedTexts, SegmentError> {
         let size = self.count_decoded(bytes);
         self.reserve(size)?;
-        let texts = self.decoder.texts(bytes, most).map_err(|error| error.unreadable(self.footer.path()))?;
+        let texts = codec::decode_texts(bytes, most).map_err(|error| error.unreadable(self.footer.path()))?;
         self.reserve(texts.text_count() * size_of::<usize>())?;
         Ok(texts)
     }
