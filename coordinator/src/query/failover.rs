@@ -31,6 +31,10 @@ impl QueryService {
         !self.regions.reachable_for(sites).is_empty()
     }
 
+    pub(crate) fn is_bound_to_region(&self, site: &str) -> bool {
+        self.regions.bindings().is_bound(site)
+    }
+
     /// Returns the answer of the nearest region that is complete. Without one, it is the answer that lacks the least.
     pub(super) async fn most_complete<F: Form>(
         &self,

@@ -169,6 +169,13 @@ impl Asker {
         self.evaluation.followed.digest(site) ^ u64::from(self.evaluation.is_uncorrected)
     }
 
+    /// Returns false if a site would harm the others of a query. With moved pages, nodes cannot search for listed URLs. And no other region may
+    /// answer for a site that is bound to this one.
+    pub(super) fn may_share_query(&self, site: &str) -> bool {
+        !self.evaluation.followed.settings.corrections(site).has_moves()
+            && !self.service().is_bound_to_region(site)
+    }
+
     /// Names the corrections of an answer. If they are unknown, it must not look complete.
     pub(super) fn note_corrections(&self, plan: &Plan, facts: &mut v1::Facts) {
         let followed = &self.evaluation.followed;

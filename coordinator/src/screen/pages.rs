@@ -231,7 +231,9 @@ impl Lookup {
         let mut lookup = Self::default();
         let wanted_facts = Vec::from_iter(wanted.facts.iter().copied());
         let sizes = wanted.urls.iter().map(|(site, urls)| (site.as_str(), urls.len()));
-        for lists in site_lists(sizes, asker.calendars()).chunks(LOOKUPS_AT_ONCE) {
+        for lists in
+            site_lists(sizes, |site| asker.may_share_query(site), asker.calendars()).chunks(LOOKUPS_AT_ONCE)
+        {
             let names = Vec::from_iter(lists.iter().map(|list| wanted.names(list)));
             let names =
                 Vec::from_iter(names.iter().map(|names| Vec::from_iter(names.iter().map(|name| &**name))));

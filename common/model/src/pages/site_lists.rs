@@ -21,9 +21,11 @@ const SITES_A_LIST: usize = 32;
 /// A hash of its name chooses the list of a site. So if a site joins the others, most lists stay the same, and keep their cached facts.
 pub fn site_lists<'a>(
     sites: impl Iterator<Item = (&'a str, usize)>,
+    may_share: impl Fn(&str) -> bool,
     calendars: &SiteCalendars,
 ) -> Vec<String> {
-    let (small, large): (Vec<_>, Vec<_>) = sites.partition(|&(_, pages)| pages <= FEW_PAGES);
+    let (small, large): (Vec<_>, Vec<_>) =
+        sites.partition(|&(site, pages)| pages <= FEW_PAGES && may_share(site));
     let mut lists = Vec::from_iter(large.iter().map(|&(site, _)| site.to_owned()));
     if small.len() <= FEW_SITES {
         lists.extend(small.iter().map(|&(site, _)| site.to_owned()));
@@ -59,7 +61,7 @@ mod tests {
 
     fn lists(count: usize, pages: usize, calendars: &SiteCalendars) -> Vec<String> {
         let sites = Vec::from_iter((0..count).map(|number| format!("{number}.example")));
-        let lists = site_lists(sites.iter().map(|site| (site.as_str(), pages)), calendars);
+        let lists = site_lists(sites.iter().map(|site| (site.as_str(), pages)), |_| true, calendars);
         assert_eq!(lists.iter().flat_map(|list| listed_sites(list)).count(), count);
         lists
     }
