@@ -367,13 +367,13 @@ async fn odd_texts_and_pages_stay_texts_in_commands_notes_lists_and_csv() {
     let json: Value =
         serde_json::from_str(&printed("query --site a.example --by title --json").await).unwrap();
     assert_eq!(json["rows"][0][0], title, "programs get the text as it was sent");
+    let query = json!({ "site": "a.example", "groupBy": ["title"] });
+    let (_, posted) = http.post("/v1/query?format=csv", query.to_string()).await;
     for csv in [
         printed("query --site a.example --by title --csv").await,
         printed("events --site a.example --csv").await,
         http.get("/v1/query?site=a.example&groupBy=title&format=csv&limit=all").await.1,
-        http.post("/v1/query?format=csv", json!({ "site": "a.example", "groupBy": ["title"] }).to_string())
-            .await
-            .1,
+        posted.as_str().unwrap().to_owned(),
     ] {
         assert!(csv.contains(&title.replace(";=", ";'=")), "{csv}");
     }
