@@ -42,6 +42,18 @@ fn all_calls_and_messages_for_clients_have_comments() {
 }
 
 #[test]
+fn internal_calls_and_fields_are_left_out_with_their_messages() {
+    let page = page::of(&descriptors());
+    for internal in ["Internal:", "| `Keep` |", "KeepRefusedRequest", "| `is_reduced` |"] {
+        assert!(!page.contains(internal), "{internal}");
+    }
+    // `List` uses `RefusedEvent`, as `Keep` does. `order_hash` follows two internal fields.
+    for public in ["| `List` |", "### RefusedEvent\n", "| 17 | `order_hash` | uint64 | Hash of"] {
+        assert!(page.contains(public), "{public}");
+    }
+}
+
+#[test]
 fn comments_are_escaped_in_tables() {
     let cell = page::cell("\"*\" for all | `a*b|c`, <x>\nand more");
     assert_eq!(cell, "\"\\*\" for all \\| `a*b\\|c`, &lt;x> and more");

@@ -1,6 +1,7 @@
 //! Generates `docs/api.md` from the `.proto` files.
 //!
-//! The page has the services for clients, and all messages that they use.
+//! The page has the services for clients, and all messages that they use. A call or field whose comment begins with "Internal:" is left out,
+//! and so are the messages that only such calls and fields use.
 
 use crate::comments::{Comments, ENUM, FIELD, MESSAGE, SERVICE};
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -14,6 +15,8 @@ use std::fmt::Write as _;
 const PACKAGE: &str = ".tidemark.v1.";
 /// Services that clients do not use.
 const MEMBERS_ONLY: [&str; 6] = ["Acceptance", "Cluster", "Edges", "NoteStore", "Regions", "SettingsStore"];
+/// Start of the comment on a call or field that only members of a cluster use.
+const INTERNAL: &str = "Internal:";
 const INTRODUCTION: &str = "\
 # API
 
@@ -104,6 +107,33 @@ fn methods(
     service.method.iter().zip(0..).map(move |(method, at)| (method, vec![SERVICE, index, FIELD, at]))
 }
 
+/// Returns the calls of a service that are not internal, each with its comment.
+fn client_methods<'a, 'c>(
+    service: &Service<'a>,
+    comments: &'c Comments,
+) -> Vec<(&'a MethodDescriptorProto, &'c str)> {
+    methods(service.index, service.service)
+        .map(|(method, path)| (method, comments.at(&path)))
+        .filter(|(_, comment)| !comment.starts_with(INTERNAL))
+        .collect()
+}
+
+/// Returns the fields of the message at `path` that are not internal, each with its comment.
+fn client_fields<'a, 'c>(
+    message: &'a DescriptorProto,
+    path: &[i32],
+    comments: &'c Comments,
+) -> Vec<(&'a FieldDescriptorProto, &'c str)> {
+    let mut fields = Vec::new();
+    for (field, index) in message.field.iter().zip(0..) {
+        let comment = comments.at(&[path, &[FIELD, index]].concat());
+        if !comment.starts_with(INTERNAL) {
+            fields.push((field, comment));
+        }
+    }
+    fields
+}
+
 fn short(name: &str) -> &str {
     name.strip_prefix(PACKAGE).unwrap_or(name)
 }
@@ -138,10 +168,10 @@ impl<'a> Page<'a> {
 
     fn reach(&mut self) {
         let mut next: Vec<&'a str> = Vec::new();
-        for of in self.client_services() {
-            next.extend(
-                of.service.method.iter().flat_map(|of| [short(of.input_type()), short(of.output_type())]),
-            );
+        for service in self.client_services() {
+            for (method, _) in client_methods(service, &self.files[service.file].1) {
+                next.extend([short(method.input_type()), short(method.output_type())]);
+            }
         }
         // Not a field of another message, but sent encoded in `Block.columns`.
         next.push("Columns");
@@ -150,28 +180,28 @@ impl<'a> Page<'a> {
             if self.reached.insert(name)
                 && let Declared::Message(message) = item.declared
             {
-                next.extend(
-                    message.field.iter().filter_map(|field| Some(short(field.type_name.as_deref()?))),
-                );
+                for (field, _) in client_fields(message, &item.path, &self.files[item.file].1) {
+                    next.extend(field.type_name.as_deref().map(short));
+                }
             }
         }
     }
 
-    fn service(&self, text: &mut String, Service { file, index, service }: &Service<'_>) {
-        let comments = &self.files[*file].1;
-        let about = comments.at(&[SERVICE, *index]);
+    fn service(&self, text: &mut String, service: &Service<'_>) {
+        let comments = &self.files[service.file].1;
+        let about = comments.at(&[SERVICE, service.index]);
         _ = write!(
             text,
             "\n### {}\n\n{about}\n\n| call | request | response | |\n| --- | --- | --- | --- |\n",
-            service.name()
+            service.service.name()
         );
-        for (method, path) in methods(*index, service) {
+        for (method, comment) in client_methods(service, comments) {
             let [takes, gives] = [
                 (method.input_type(), method.client_streaming()),
                 (method.output_type(), method.server_streaming()),
             ]
             .map(|(name, streams)| format!("{}{}", if streams { "stream of " } else { "" }, self.link(name)));
-            _ = writeln!(text, "| `{}` | {takes} | {gives} | {} |", method.name(), cell(comments.at(&path)));
+            _ = writeln!(text, "| `{}` | {takes} | {gives} | {} |", method.name(), cell(comment));
         }
     }
 
@@ -208,8 +238,8 @@ impl<'a> Page<'a> {
 
     fn message(&self, text: &mut String, message: &DescriptorProto, item: &Item<'_>, comments: &Comments) {
         text.push_str("| | field | type | |\n| ---: | --- | --- | --- |\n");
-        for (field, at) in message.field.iter().zip(0..) {
-            let about = cell(comments.at(&[&item.path[..], &[FIELD, at]].concat()));
+        for (field, comment) in client_fields(message, &item.path, comments) {
+            let about = cell(comment);
             let one_of = field.oneof_index.filter(|_| !field.proto3_optional());
             let one_of = one_of.and_then(|index| message.oneof_decl.get(index as usize));
             let one_of = one_of.map(|of| format!("(one of `{}`) ", of.name())).unwrap_or_default();
