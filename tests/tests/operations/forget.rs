@@ -1,4 +1,4 @@
-//! Properties reach the archive, and `tidemark forget` deletes the events of one visitor from it.
+//! Properties reach the archive, and `tidemark forget` removes one visitor and their properties from it.
 #![allow(clippy::unwrap_used, clippy::expect_used, reason = "what cannot be here is a failed test")]
 
 use crate::forms::runner::{Case, Form};
@@ -64,9 +64,9 @@ async fn a_visitor_is_forgotten_beside_a_running_node() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
     };
-    assert!(forget(&["--dry-run"]).await.starts_with("events to delete: 5 "));
-    assert!(forget(&[]).await.starts_with("events deleted: 5 "));
-    assert!(forget(&["--dry-run"]).await.starts_with("events to delete: 0 "));
+    assert!(forget(&["--dry-run"]).await.starts_with("events of the visitor: 5 "));
+    assert!(forget(&[]).await.starts_with("visitor removed from events: 5 "));
+    assert!(forget(&["--dry-run"]).await.starts_with("events of the visitor: 0 "));
     assert_eq!(properties(&cluster).await, (0..20).filter(|n| n % 4 > 0).map(order).collect());
 
     let range = ["--from", "2026-03-01", "--to", "2026-04-01"];

@@ -45,7 +45,7 @@ fn hash(text: &str) -> Result<u64, String> {
     hash.ok_or_else(|| "give 16 hexadecimal digits, like 00c2a4d8e1f09b37".to_owned())
 }
 
-/// Deletes the events, and prints their number.
+/// Removes the visitor from the events, and prints the number of these events.
 pub(crate) async fn run(options: &ForgetOptions) -> anyhow::Result<()> {
     let maintenance = options.tool.open().await?;
     let of_text = options.visitor.as_ref().map(|visitor| visitor_hash(visitor.as_bytes()));
@@ -91,12 +91,15 @@ async fn request_elsewhere(store: &Store, request: &ForgetRequest, now: EventTim
 fn to_text(report: ForgetReport, is_dry_run: bool, started: EventTime) -> String {
     let ForgetReport { days, segments, events } = report;
     if is_dry_run {
-        return format!("events to delete: {events} (files: {segments}, days: {days})\n");
+        return format!(
+            "events of the visitor: {events} (files: {segments}, days: {days}); a dry run changes nothing\n"
+        );
     }
     let again = EventTime::from_unix_ms(started.plus(UNCOMMITTED).as_unix_ms() / 1000 * 1000);
     format!(
-        "events deleted: {events} (files: {segments}, days: {days}); nodes remove the old files after a day\n\
-         They still count in views, goals and revenue, without their visitor. To leave events out, see docs/corrections.md\n\
+        "visitor removed from events: {events} (files: {segments}, days: {days}); nodes remove the old files after a day\n\
+         The events lose their id, exact time, properties and your own dimensions, too\n\
+         They still count in views, goals and revenue. To leave events out, see docs/corrections.md\n\
          The latest events are not in the store yet: repeat the command after {again}\n"
     )
 }
@@ -117,9 +120,9 @@ mod tests {
     fn the_result_says_when_to_repeat_the_command() {
         let report = ForgetReport { days: 2, segments: 3, events: 17 };
         let text = to_text(report, false, EventTime::from_unix_ms(1_797_820_200_900));
-        assert!(text.starts_with("events deleted: 17 (files: 3, days: 2)"), "{text}");
+        assert!(text.starts_with("visitor removed from events: 17 (files: 3, days: 2)"), "{text}");
         assert!(text.contains("They still count in views, goals and revenue"), "{text}");
         assert!(text.ends_with("after 2026-12-21T02:36:00Z\n"), "{text}");
-        assert!(to_text(report, true, EventTime::EPOCH).starts_with("events to delete: 17"));
+        assert!(to_text(report, true, EventTime::EPOCH).starts_with("events of the visitor: 17"));
     }
 }

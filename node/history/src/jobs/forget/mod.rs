@@ -36,7 +36,7 @@ pub const UNCOMMITTED: Duration = Duration::from_secs(360);
 /// Segments that are read at once. Each may take some hundred megabytes.
 const PARALLEL: usize = 2;
 
-/// Visitor whose events are deleted.
+/// Visitor to remove from the events.
 #[derive(Clone, Debug)]
 pub struct ForgetRequest {
     /// Canonical name of the site.
@@ -115,7 +115,7 @@ async fn forget_on(
         };
         let Some(replaced) = replaced else { return Ok(report) };
         if let ReplaceAttempt::Done(record) = replace(context, &history, "forget", &[replaced]).await? {
-            tracing::info!(%day, events = report.events, number = record.number(), "deleted events of a visitor");
+            tracing::info!(%day, events = report.events, number = record.number(), "removed a visitor from events");
             return Ok(report);
         }
     }
