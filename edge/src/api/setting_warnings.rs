@@ -23,7 +23,8 @@ impl SettingWarnings {
     /// Logs once that requests come through a proxy whose header is ignored. All clients of that proxy are one visitor.
     pub(crate) fn ignored_proxy(&self, header: &str) {
         if !self.ignored_proxy.swap(true, Ordering::Relaxed) {
-            let remedy = "set --trusted-proxies to the number of proxies in front of this edge; check --client and --proxy-networks";
+            let remedy = "list all proxies, also private ones, in --proxy-networks, and remove --trusted-proxies 0 if it is set; \
+                          for a CDN or proxies with unknown addresses, see docs/edge.md#behind-a-proxy";
             tracing::warn!(header, remedy, "proxy header ignored: its clients count as one visitor");
         }
     }

@@ -320,13 +320,15 @@ fn edge_findings(page: &Page, edge: &Url, reply: &EdgeReply, checked_site: &str)
         findings.push(Finding::problem(
             "edge-proxy",
             "The edge ignores the addresses that its proxy reports, so all readers with the same browser count as one visitor.",
-            "Set --trusted-proxies of the edge to the number of proxies in front of it.",
+            "List all proxies, also private ones, in --proxy-networks of the edge, and remove --trusted-proxies 0 if it is set. \
+             For a CDN or proxies with unknown addresses, see docs/edge.md#behind-a-proxy.",
         ));
     } else if reply.sees_private_address && !is_local(edge.as_str()) {
         findings.push(Finding::notice(
             "edge-address",
             "The edge sees a private address for this check. If that is a proxy's, all readers with the same browser count as one visitor.",
-            "Unless this machine is in the edge's network, let each proxy add to X-Forwarded-For, and set --trusted-proxies to their number.",
+            "Unless this machine is in the edge's network, let each proxy add to X-Forwarded-For. If the edge has --proxy-networks, \
+             list all proxies there. If it has --trusted-proxies, check that number.",
         ));
     }
     findings
