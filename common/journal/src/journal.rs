@@ -4,7 +4,8 @@ mod reader;
 
 use crate::config::JournalConfig;
 use crate::disk::disk_budget::{DiskBudget, DiskLoad, REFRESH_INTERVAL};
-use crate::disk::{Disk, LOCK, RealDisk, file_path};
+use crate::disk::folder_lock::FolderLock;
+use crate::disk::{Disk, RealDisk, file_path};
 use crate::error::{AppendError, Full, OpenError, ReadError};
 use crate::index::Entry;
 use crate::inner::JournalInner;
@@ -17,9 +18,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use std::fmt;
-use std::fs::{self, File, TryLockError};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle, ThreadId};
@@ -499,37 +498,12 @@ fn read(
     disk: Arc<dyn Disk>,
     refresh_interval: Duration,
 ) -> Result<(Arc<JournalInner>, Writer, Recovered), OpenError> {
-    let lock = lock(&config.dir)?;
+    let lock = FolderLock::take(&config.dir)?;
     let opened = recovery::recover(&*disk, &config.dir, shards)?;
     let budget = DiskBudget::new(&config, Arc::clone(&disk), refresh_interval);
     let inner = Arc::new(JournalInner::new(config, shards, disk, budget, opened.index));
     let writer = Writer::new(Arc::clone(&inner), opened.next_file, lock);
     Ok((inner, writer, opened.recovered))
-}
-
-/// Creates the folder if it does not exist, and locks it.
-fn lock(dir: &Path) -> Result<File, OpenError> {
-    let io_error = |act, path: &Path| {
-        let path = path.to_owned();
-        move |source| OpenError::Io { act, path, source }
-    };
-    if !dir.is_dir() {
-        fs::create_dir_all(dir).map_err(io_error("create the folder", dir))?;
-        sync_parent(dir).map_err(io_error("sync the parent of", dir))?;
-    }
-    let path = dir.join(LOCK);
-    let file = File::options().create(true).truncate(false).write(true).open(&path);
-    let file = file.map_err(io_error("open", &path))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => Err(OpenError::InUse { dir: dir.to_owned() }),
-        Err(TryLockError::Error(source)) => Err(io_error("lock", &path)(source)),
-    }
-}
-
-fn sync_parent(dir: &Path) -> io::Result<()> {
-    let parent = fs::canonicalize(dir)?;
-    parent.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
 /// Decodes the block of a record. The block shares the record's memory.

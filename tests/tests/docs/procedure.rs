@@ -54,7 +54,7 @@ impl<'a> Shell<'a> {
             script = script.replace(&format!(":{documented}"), &format!(":{ours}"));
         }
         let path = format!("{}:{}", program().parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let mut command = Command::new("bash");
+        let mut command = Command::from(super::bash());
         command
             .args(["-c", &script])
             .current_dir(folder)

@@ -1,6 +1,7 @@
 //! Disk operations of a journal, behind traits, so that tests can inject failures and a simulation can replace the disk.
 
 pub(crate) mod disk_budget;
+pub(crate) mod folder_lock;
 pub(crate) mod health;
 
 use std::fs::{self, File, OpenOptions};

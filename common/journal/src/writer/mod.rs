@@ -11,6 +11,7 @@ pub(crate) mod plug;
 pub(crate) mod queue;
 
 use crate::config::SyncPolicy;
+use crate::disk::folder_lock::FolderLock;
 use crate::disk::{FileNumber, PROBE, file_path, write_all_at};
 use crate::error::AppendError;
 use crate::index::RecordLocation;
@@ -19,7 +20,6 @@ use crate::record::{self, FileHeader, Salt};
 use active_file::ActiveFile;
 use queue::{AppendCallback, AppendJob, WriterBatch};
 use std::collections::VecDeque;
-use std::fs::File;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,11 +66,11 @@ pub(crate) struct Writer {
     /// Time of the next probe, while the disk fails.
     probe_at: Option<Instant>,
     /// Lock on the folder, held as long as the writer exists.
-    _lock: File,
+    _lock: FolderLock,
 }
 
 impl Writer {
-    pub(crate) fn new(inner: Arc<JournalInner>, next_file: FileNumber, lock: File) -> Self {
+    pub(crate) fn new(inner: Arc<JournalInner>, next_file: FileNumber, lock: FolderLock) -> Self {
         Self {
             inner,
             active: None,

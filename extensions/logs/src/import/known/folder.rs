@@ -32,7 +32,7 @@ pub(in crate::import) struct KnownLogs {
     folders: Vec<PathBuf>,
     /// Time of the site's last erasure. Logs from before it count as unknown.
     erased_ms: i64,
-    _locks: Vec<File>,
+    locks: Vec<File>,
 }
 
 impl KnownLogs {
@@ -59,7 +59,7 @@ impl KnownLogs {
                 Ok(()) => locks.push(lock),
             }
         }
-        Ok(Self { folder: folder.to_owned(), folders, erased_ms, _locks: locks })
+        Ok(Self { folder: folder.to_owned(), folders, erased_ms, locks })
     }
 
     pub(in crate::import) fn has_own_host(&self) -> bool {
@@ -202,6 +202,15 @@ impl KnownLogs {
             logs.push(KnownLog { file, ..log });
         }
         Ok(logs)
+    }
+}
+
+impl Drop for KnownLogs {
+    fn drop(&mut self) {
+        // Closing a file does not unlock it while a child process that is just starting has a copy of its descriptor.
+        for lock in &self.locks {
+            _ = lock.unlock();
+        }
     }
 }
 
@@ -383,6 +392,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let first = KnownLogs::open(folder.path(), 0).unwrap();
         assert!(KnownLogs::open(folder.path(), 0).is_err());
+        let _inherited_by_a_child = first.locks[0].try_clone().unwrap();
         drop(first);
         assert!(KnownLogs::open(folder.path(), 0).is_ok());
     }
