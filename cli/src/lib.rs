@@ -17,6 +17,9 @@ mod show;
 use command_line::{Command, CommandLine};
 use std::ffi::OsString;
 use std::process::ExitCode;
+// The manifest names these only for their features.
+#[cfg(feature = "dev")]
+use {lzma_rust2 as _, promql_parser as _, pulldown_cmark as _, rskafka as _, rustix as _};
 
 /// Runs the command that the arguments of the process name.
 pub fn run() -> ExitCode {

@@ -26,6 +26,14 @@ use std::process::{Command, Stdio};
 const ATTEMPTS: usize = 5;
 /// Time limit of queries in the commands of a page. The default suits a release build that has the machine for itself.
 const QUERY_TIMEOUT: &str = "15s";
+
+/// Returns the command for a shell that may get another `PATH`. For a program without a path, Rust would then fork the tests' process, and the
+/// slow copy would keep the ports and locks of all running tests open.
+fn bash() -> std::process::Command {
+    let mut command = std::process::Command::new("/usr/bin/env");
+    command.arg("bash");
+    command
+}
 /// Folders with generated files, and with Markdown of other projects.
 const NOT_OURS: [&str; 5] = ["target", "node_modules", "venv", "generated", "dist"];
 
@@ -124,7 +132,7 @@ fn documents_mention_only_existing_commands_and_flags() {
 #[test]
 fn an_unknown_command_or_flag_is_found() {
     let text = "`tidemark query --since 1h` `--replication` `tidemark quarry` `--replicas 2`\n\n\
-                ```sh\ntarget/quick/tidemark verify --from -2d \\\n    --untill now  # --yes\n```\n";
+                ```sh\ntarget/debug/tidemark verify --from -2d \\\n    --untill now  # --yes\n```\n";
     let wrong = flags::PROGRAM.wrong(&Page::of(text));
     let found: Vec<&str> = wrong.iter().map(|(_, what)| what.as_str()).collect();
     assert_eq!(
@@ -286,13 +294,13 @@ async fn a_command_that_fails_is_found() {
         return print_notice(&format!("SKIPPED: commands that fail: {why}"));
     }
     let failing = [
-        ("target/quick/tidemark query --nonsense", "--nonsense"),
-        ("target/quick/tidemark node --single --shards 3", "ended by itself"),
+        ("target/debug/tidemark query --nonsense", "--nonsense"),
+        ("target/debug/tidemark node --single --shards 3", "ended by itself"),
         (
-            "target/quick/tidemark node --single\ncurl -s 127.0.0.1:8100/v1/query -d '{\"site\":1}'",
+            "target/debug/tidemark node --single\ncurl -s 127.0.0.1:8100/v1/query -d '{\"site\":1}'",
             "invalid_argument",
         ),
-        ("cargo run --profile quick -- dema", "dema"),
+        ("cargo run --features dev -- dema", "dema"),
         ("cargo install tidemark", "cargo install"),
     ];
     for (commands, said) in failing {

@@ -78,7 +78,7 @@ impl Program {
 
 /// Returns true if the word is a documented path of the program.
 fn is_program(word: &str) -> bool {
-    matches!(word, "tidemark" | "target/quick/tidemark" | "target/release/tidemark")
+    matches!(word, "tidemark" | "target/debug/tidemark" | "target/release/tidemark")
 }
 
 /// Returns true for words like `query` and `make-secrets`.

@@ -24,8 +24,8 @@ use tokio::time::Instant;
 const PRELUDE: &str = include_str!("session.sh");
 const CARGO: &str = "#!/bin/sh
 case $* in
-  'build --profile quick') ;;
-  'run --profile quick -- '*) shift 4; exec target/quick/tidemark \"$@\" ;;
+  'build --features dev') ;;
+  'run --features dev -- '*) shift 4; exec target/debug/tidemark \"$@\" ;;
   *) echo \"this test does not support cargo $*\" >&2; exit 1 ;;
 esac
 ";
@@ -34,7 +34,7 @@ const PORTS: [u16; 7] = [7100, 7101, 7102, 7103, 8100, 8101, 8200];
 /// Replacements that reduce the load of a test.
 const SMALLER: [(&str, &str); 2] = [
     ("--rate 1000 --for 10s", "--rate 500 --for 3s"),
-    ("--profile quick -- demo", "--profile quick -- demo --days 2 --rate 0.1"),
+    ("--features dev -- demo", "--features dev -- demo --days 2 --rate 0.1"),
 ];
 /// Commands that a reader leaves running, and their output when they serve.
 const SERVERS: [(&str, &str); 5] = [
@@ -44,8 +44,8 @@ const SERVERS: [(&str, &str); 5] = [
     (" coordinator", "coordinator is listening"),
     (" edge", "the edge is listening"),
 ];
-const PROGRAM: &str = "target/quick/tidemark";
-const RUN: &str = "cargo run --profile quick --";
+const PROGRAM: &str = "target/debug/tidemark";
+const RUN: &str = "cargo run --features dev --";
 
 /// Returns the sample log with the dates of yesterday and the day before.
 fn log_of_yesterday(repository: &Path) -> String {
@@ -74,7 +74,7 @@ impl Session {
     pub(crate) fn begin(repository: &Path) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let at = |path: &str| folder.path().join(path);
-        for path in ["target/quick", "bin", "logs"] {
+        for path in ["target/debug", "bin", "logs"] {
             fs::create_dir_all(at(path)).unwrap();
         }
         symlink(program(), at(PROGRAM)).unwrap();
@@ -129,7 +129,7 @@ impl Session {
     }
 
     fn bash(&self, script: &str) -> Command {
-        let mut command = Command::new("bash");
+        let mut command = Command::from(super::bash());
         let path = std::env::var("PATH").unwrap_or_default();
         let at = |documented: u16| format!("127.0.0.1:{}", self.port(documented));
         command

@@ -45,6 +45,6 @@ some_history() {
   local time
   time=$(date -u -d '1 hour ago' +%Y-%m-%dT%H:%M:%SZ)
   curl -s "$TIDEMARK_HTTP/v1/events" -d "{\"site\":\"example.com\",\"url\":\"/\",\"visitor\":\"you\",\"time\":\"$time\"}"
-  committed() { [ -n "$(target/quick/tidemark segments --from -24h)" ]; }
+  committed() { [ -n "$(target/debug/tidemark segments --from -24h)" ]; }
   until_true committed
 }

@@ -67,7 +67,7 @@ export function Setup({ givenSite, children }: { givenSite: string; children?: C
           <Command name="edge-command" line={edgeLine(site)} />
           <p class="setup-hint">
             If your node listens on another port, change <code>--to</code>. In a clone of the repository, the program is{" "}
-            <code>target/quick/tidemark</code>.
+            <code>target/debug/tidemark</code>.
           </p>
         </>
       )}
