@@ -3,26 +3,12 @@
 //! `TIDEMARK_SIM_FIRST` and `TIDEMARK_SIM_SEEDS` choose the seeds; `tests/long` runs hundreds, and names the first test.
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-use std::io::Write as _;
-use std::num::NonZeroUsize;
+use crate::common::runs::{jobs, number, say};
 use std::ops::Range;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use tidemark_simulation::cluster::{Fault, Options, Schedule, Step, simulate};
 use tidemark_simulation::seeds::{report, run_seeds};
-
-fn number(name: &str, usual: u64) -> u64 {
-    std::env::var(name).map_or(usual, |text| text.parse().unwrap())
-}
-
-fn jobs() -> NonZeroUsize {
-    std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
-}
-
-/// Writes to the terminal directly, because the test runner hides the output of passing tests.
-fn say(what: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{what}");
-}
 
 #[test]
 fn every_acknowledged_event_counts_once_after_all_faults() {
@@ -122,7 +108,11 @@ fn the_same_seed_gives_the_same_trace_in_a_new_process() {
     for seed in ["3", "8"] {
         let traces = [(); 2].map(|()| {
             let mut simulate = Command::new(std::env::current_exe().unwrap());
-            simulate.args(["--exact", "the_same_seed_gives_the_same_trace_in_a_new_process", "--nocapture"]);
+            simulate.args([
+                "--exact",
+                "seeds::the_same_seed_gives_the_same_trace_in_a_new_process",
+                "--nocapture",
+            ]);
             let output = simulate.env(TRACED_SEED, seed).output().unwrap();
             assert!(output.status.success(), "seed {seed}: {}", String::from_utf8_lossy(&output.stderr));
             let text = String::from_utf8(output.stdout).unwrap();

@@ -2,6 +2,8 @@
 #![allow(dead_code, reason = "each test file uses some of it")]
 #![allow(clippy::unwrap_used, reason = "test support")]
 
+pub(crate) mod runs;
+
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Asks questions, once and live, and judges the answers: a complete one must be right, and a partial one needs a reason.
 
-use crate::Checked;
-use crate::calendar::{DAY, MINUTE, SECOND, duration, floor, timestamp};
-use crate::cluster::{PATIENCE, link};
-use crate::comparison::{compare, texts};
-use crate::life::Life;
-use crate::question::Question;
-use crate::traffic::SITES;
+use crate::life::Checked;
+use crate::life::calendar::{DAY, MINUTE, SECOND, duration, floor, timestamp};
+use crate::life::cluster::{PATIENCE, link};
+use crate::life::comparison::{compare, texts};
+use crate::life::operations::Life;
+use crate::life::question::Question;
+use crate::life::traffic::SITES;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tidemark_proto::v1::analytics_client::AnalyticsClient;

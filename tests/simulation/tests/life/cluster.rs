@@ -1,12 +1,12 @@
 //! Simulated machines, and what an operator does with them: start, stop, kill and wait.
 
-use crate::Checked;
-use crate::calendar::{DAY, HOUR, MINUTE, SECOND, duration, timestamp};
-use crate::dice::Dice;
-use crate::members::{self, NodeHandle, NodeStatus, PORT, Place};
-use crate::schedule::Shape;
-use crate::settings::{NodeSettings, SharedSettings};
-use crate::traffic::SITES;
+use crate::life::Checked;
+use crate::life::calendar::{DAY, HOUR, MINUTE, SECOND, duration, timestamp};
+use crate::life::dice::Dice;
+use crate::life::members::{self, NodeHandle, NodeStatus, PORT, Place};
+use crate::life::schedule::Shape;
+use crate::life::settings::{NodeSettings, SharedSettings};
+use crate::life::traffic::SITES;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, mpsc};
 use tidemark_history::store::faults::{Action, FaultyStore};

@@ -1,13 +1,13 @@
 //! Operations on stores, with the library calls of `tidemark retain`, `forget`, `rebuild`, `verify`, `backup`, `restore` and `move`.
 
-use crate::Checked;
-use crate::calendar::{DAY, HOUR, SECOND, floor};
-use crate::cluster::{new_store, open};
-use crate::doors::text;
-use crate::life::Life;
-use crate::model::Model;
-use crate::settings::{calendars, shards};
-use crate::traffic::{SITES, VISITORS};
+use crate::life::Checked;
+use crate::life::calendar::{DAY, HOUR, SECOND, floor};
+use crate::life::cluster::{new_store, open};
+use crate::life::doors::text;
+use crate::life::model::Model;
+use crate::life::operations::Life;
+use crate::life::settings::{calendars, shards};
+use crate::life::traffic::{SITES, VISITORS};
 use std::sync::Arc;
 use tidemark_history::catalog::{Catalog, CatalogSettings};
 use tidemark_history::erasures;

@@ -3,11 +3,11 @@
 //! A row whose numbers are all 0 or null means the same as no row. Rows with equal numbers may come in any order, so either of them may be
 //! the last one within the limit.
 
-use crate::Checked;
-use crate::calendar::timestamp;
-use crate::measures::Number;
-use crate::model::{RowKey, Rows};
-use crate::question::{Question, Ranges};
+use crate::life::Checked;
+use crate::life::calendar::timestamp;
+use crate::life::measures::Number;
+use crate::life::model::{RowKey, Rows};
+use crate::life::question::{Question, Ranges};
 use std::collections::BTreeMap;
 use tidemark_proto::v1::{self, value::Kind};
 

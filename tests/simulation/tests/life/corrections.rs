@@ -1,12 +1,12 @@
 //! An owner hides events, moves pages, undoes that, and removes a site. The model follows docs/corrections.md.
 
-use crate::Checked;
-use crate::calendar::{BUCKET, DAY, HOUR, MINUTE, SECOND, floor};
-use crate::cluster::open;
-use crate::doors::{Door, text};
-use crate::life::Life;
-use crate::model::{Model, value};
-use crate::traffic::{Event, SITES};
+use crate::life::Checked;
+use crate::life::calendar::{BUCKET, DAY, HOUR, MINUTE, SECOND, floor};
+use crate::life::cluster::open;
+use crate::life::doors::{Door, text};
+use crate::life::model::{Model, value};
+use crate::life::operations::Life;
+use crate::life::traffic::{Event, SITES};
 use std::ops::Range;
 use tidemark_history::settings;
 use tidemark_model::owner::Content;

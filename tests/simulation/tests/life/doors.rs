@@ -1,11 +1,11 @@
 //! Ways in which events reach a cluster: one attempt to send a post, and its reply.
 
-use crate::Checked;
-use crate::calendar::{HOUR, SECOND, duration};
-use crate::cluster::link;
-use crate::members::url;
-use crate::settings::keep_params;
-use crate::traffic::Event;
+use crate::life::Checked;
+use crate::life::calendar::{HOUR, SECOND, duration};
+use crate::life::cluster::link;
+use crate::life::members::url;
+use crate::life::settings::keep_params;
+use crate::life::traffic::Event;
 use serde_json::{Value, json};
 use tidemark_client::{Producer, ProducerConfig, ProducerParts};
 use tidemark_model::data::blocks::block::ProducerId;

@@ -1,14 +1,14 @@
 //! Operations on access logs: logs that grow, and imports that are interrupted and repeated.
 
-use crate::Checked;
-use crate::calendar::{DAY, HOUR, MINUTE, SECOND, floor, timestamp};
-use crate::cluster::link;
-use crate::doors::{DESKTOP, Door, text};
-use crate::life::Life;
-use crate::members::url;
-use crate::question::{Filter, Question, Test};
-use crate::schedule::Quirk;
-use crate::traffic::{self, Event, PAGES};
+use crate::life::Checked;
+use crate::life::calendar::{DAY, HOUR, MINUTE, SECOND, floor, timestamp};
+use crate::life::cluster::link;
+use crate::life::doors::{DESKTOP, Door, text};
+use crate::life::members::url;
+use crate::life::operations::Life;
+use crate::life::question::{Filter, Question, Test};
+use crate::life::schedule::Quirk;
+use crate::life::traffic::{self, Event, PAGES};
 use std::io::Write as _;
 use std::path::PathBuf;
 use tidemark_logs::import::{ImportOptions, import};

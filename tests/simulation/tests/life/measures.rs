@@ -1,7 +1,7 @@
 //! Measures of the model: the number that a list of events has.
 
-use crate::calendar::{MINUTE, SECOND};
-use crate::model::Counted;
+use crate::life::calendar::{MINUTE, SECOND};
+use crate::life::model::Counted;
 use std::collections::BTreeSet;
 
 /// Time by which the model may be wrong about the window of `active`. The window moves in steps, and some events get their time on arrival.

@@ -1,8 +1,8 @@
 //! Processes of the product on simulated hosts: nodes, coordinators and the edge.
 
-use crate::calendar::{HOUR, SECOND, duration};
-use crate::dice::Dice;
-use crate::settings::{NodeSettings, SharedSettings, calendars, keep_params, shards};
+use crate::life::calendar::{HOUR, SECOND, duration};
+use crate::life::dice::Dice;
+use crate::life::settings::{NodeSettings, SharedSettings, calendars, keep_params, shards};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 use std::sync::Arc;

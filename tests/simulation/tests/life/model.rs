@@ -1,12 +1,12 @@
 //! The model: a list of acknowledged events, and a loop that answers a question. It follows docs/querying.md and docs/numbers.md, and
 //! shares no code with the product.
 
-use crate::calendar::{BUCKET, DAY, MINUTE, floor};
-use crate::corrections::Correction;
-use crate::measures::{self, Number};
-use crate::question::{Question, Ranges};
-use crate::stories::{GOAL, question_for_reach};
-use crate::traffic::Event;
+use crate::life::calendar::{BUCKET, DAY, MINUTE, floor};
+use crate::life::corrections::Correction;
+use crate::life::measures::{self, Number};
+use crate::life::question::{Question, Ranges};
+use crate::life::stories::{GOAL, question_for_reach};
+use crate::life::traffic::Event;
 use std::collections::BTreeMap;
 
 /// Acknowledged event, with its site and URL in normal form.

@@ -1,10 +1,10 @@
 //! Random questions from the whole query language, and the buckets that they mean.
 
-use crate::calendar::{BUCKET, Calendar, DAY, HOUR, MINUTE, SECOND, ZONES, floor, timestamp};
-use crate::dice::Dice;
-use crate::model::escaped;
-use crate::schedule::Quirk;
-use crate::traffic::{COUNTRIES, DEVICES, PAGES, SITES};
+use crate::life::calendar::{BUCKET, Calendar, DAY, HOUR, MINUTE, SECOND, ZONES, floor, timestamp};
+use crate::life::dice::Dice;
+use crate::life::model::escaped;
+use crate::life::schedule::Quirk;
+use crate::life::traffic::{COUNTRIES, DEVICES, PAGES, SITES};
 use jiff::civil::Date;
 use std::ops::Range;
 use tidemark_proto::v1;

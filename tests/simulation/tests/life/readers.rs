@@ -3,13 +3,13 @@
 //! Posts are repeated, edges are killed with posts on their way, and all nodes are away for hours. The sites are in six time zones, and the clocks
 //! of three change. `TIDEMARK_EDGES_SEEDS` is the number of seeds.
 
-use crate::calendar::{Calendar, DAY, HOUR, MINUTE, SECOND, duration, timestamp};
-use crate::cluster::{Cluster, Machine, TICK, add_machine, link};
-use crate::dice::Dice;
-use crate::doors::{DESKTOP, text};
-use crate::schedule::Shape;
-use crate::settings::{NodeSettings, SharedSettings, ZONES_BY_SITE};
-use crate::{Checked, members, number};
+use crate::life::calendar::{Calendar, DAY, HOUR, MINUTE, SECOND, duration, timestamp};
+use crate::life::cluster::{Cluster, Machine, TICK, add_machine, link};
+use crate::life::dice::Dice;
+use crate::life::doors::{DESKTOP, text};
+use crate::life::schedule::Shape;
+use crate::life::settings::{NodeSettings, SharedSettings, ZONES_BY_SITE};
+use crate::life::{Checked, members, number};
 use futures::future::join_all;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;

@@ -3,8 +3,8 @@
 //! Each seed has a random part of all operations and quirks. So a frequent failure does not hide a rare one, and those that a seed has occur
 //! often enough to meet each other.
 
-use crate::calendar::{DAY, HOUR, MINUTE};
-use crate::dice::Dice;
+use crate::life::calendar::{DAY, HOUR, MINUTE};
+use crate::life::dice::Dice;
 
 /// Number of long pauses in a life, and of operations before each.
 const SEASONS: i64 = 3;

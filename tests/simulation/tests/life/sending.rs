@@ -1,13 +1,13 @@
 //! Operations of senders. An event enters the model with the first reply that accepts it, and never again.
 
-use crate::Checked;
-use crate::calendar::{BUCKET, DAY, HOUR, MINUTE, SECOND, floor, timestamp};
-use crate::cluster::PATIENCE;
-use crate::doors::{Door, Identity, Post, Times};
-use crate::life::Life;
-use crate::members::REGION_LAG;
-use crate::schedule::Quirk;
-use crate::traffic::{self, Event, SITES};
+use crate::life::Checked;
+use crate::life::calendar::{BUCKET, DAY, HOUR, MINUTE, SECOND, floor, timestamp};
+use crate::life::cluster::PATIENCE;
+use crate::life::doors::{Door, Identity, Post, Times};
+use crate::life::members::REGION_LAG;
+use crate::life::operations::Life;
+use crate::life::schedule::Quirk;
+use crate::life::traffic::{self, Event, SITES};
 
 /// Post that a sender may repeat.
 pub(crate) struct SentPost {

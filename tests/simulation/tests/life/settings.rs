@@ -1,9 +1,9 @@
 //! Random settings. None of them may change the answer for an acknowledged event.
 
-use crate::calendar::{DAY, HOUR, SECOND, ZONES, duration};
-use crate::dice::Dice;
-use crate::readers;
-use crate::schedule::Shape;
+use crate::life::calendar::{DAY, HOUR, SECOND, ZONES, duration};
+use crate::life::dice::Dice;
+use crate::life::readers;
+use crate::life::schedule::Shape;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tidemark_history::format::cold::OldEvents;

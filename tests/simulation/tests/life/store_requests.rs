@@ -1,10 +1,10 @@
 //! Counts the requests of a cluster to its store, because clouds charge for them.
 
-use crate::calendar::{MINUTE, SECOND};
-use crate::cluster::{Cluster, link};
-use crate::dice::Dice;
-use crate::doors::text;
-use crate::schedule::Shape;
+use crate::life::calendar::{MINUTE, SECOND};
+use crate::life::cluster::{Cluster, link};
+use crate::life::dice::Dice;
+use crate::life::doors::text;
+use crate::life::schedule::Shape;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tidemark_history::store::faults::Action;
@@ -75,11 +75,9 @@ fn all_nodes_read_a_commit_within_ten_seconds_and_list_only_its_bucket() {
             acks.map_err(text)?.into_inner().message().await.map_err(text)
         });
         assert_eq!(ack.unwrap().unwrap().accepted, 1);
-        assert!(
-            cluster.world.run_until(crate::calendar::duration(MINUTE), |_| !requests
-                .paths(Operation::Create)
-                .is_empty())
-        );
+        assert!(cluster.world.run_until(crate::life::calendar::duration(MINUTE), |_| {
+            !requests.paths(Operation::Create).is_empty()
+        }));
         cluster.wait(11 * SECOND);
         let commit = requests.paths(Operation::Create).remove(0);
         assert_eq!(requests.paths(Operation::Get).iter().filter(|path| **path == commit).count(), 3);
@@ -97,7 +95,7 @@ fn all_nodes_read_a_commit_within_ten_seconds_and_list_only_its_bucket() {
 fn all_nodes_notice_the_record_of_a_command_within_ten_seconds() {
     repeatable(1, || {
         let (mut cluster, requests) = idle_cluster(Shape::ThreeNodes);
-        let store = crate::cluster::open(&cluster.regions[0].store);
+        let store = crate::life::cluster::open(&cluster.regions[0].store);
         cluster
             .run(|_| async move { store.put("replacements/00000001", "any".into()).await.map_err(text) })
             .unwrap();

@@ -1,14 +1,14 @@
 //! A newspaper: its stories, its goal and its usual weeks, with the questions about them. The model follows docs/pages.md, docs/goals.md
 //! and docs/usual.md.
 
-use crate::Checked;
-use crate::calendar::{DAY, HOUR, floor};
-use crate::cluster::link;
-use crate::doors::{Door, text};
-use crate::life::Life;
-use crate::model::{Counted, Model};
-use crate::question::{Filter, Moment, Question, Test};
-use crate::traffic::Event;
+use crate::life::Checked;
+use crate::life::calendar::{DAY, HOUR, floor};
+use crate::life::cluster::link;
+use crate::life::doors::{Door, text};
+use crate::life::model::{Counted, Model};
+use crate::life::operations::Life;
+use crate::life::question::{Filter, Moment, Question, Test};
+use crate::life::traffic::Event;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use tidemark_proto::v1::value::Kind;

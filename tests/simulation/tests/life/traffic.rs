@@ -1,8 +1,8 @@
 //! Random events, from few sites, pages and visitors, so that they meet in the same rows.
 
-use crate::calendar::{BUCKET, floor};
-use crate::dice::Dice;
-use crate::schedule::Quirk;
+use crate::life::calendar::{BUCKET, floor};
+use crate::life::dice::Dice;
+use crate::life::schedule::Quirk;
 use std::collections::BTreeMap;
 
 pub(crate) const SITES: [&str; 2] = ["a.example", "b.example"];

@@ -1,14 +1,14 @@
 //! One life: the operations of a schedule, each followed by questions.
 
-use crate::Checked;
-use crate::calendar::{DAY, HOUR, MINUTE, SECOND, floor};
-use crate::cluster::Cluster;
-use crate::commands::Backup;
-use crate::dice::Dice;
-use crate::logs::Log;
-use crate::model::Model;
-use crate::schedule::{Operation, Schedule, Shape};
-use crate::sending::SentPost;
+use crate::life::Checked;
+use crate::life::calendar::{DAY, HOUR, MINUTE, SECOND, floor};
+use crate::life::cluster::Cluster;
+use crate::life::commands::Backup;
+use crate::life::dice::Dice;
+use crate::life::logs::Log;
+use crate::life::model::Model;
+use crate::life::schedule::{Operation, Schedule, Shape};
+use crate::life::sending::SentPost;
 use tidemark_history::store::faults::Faults;
 
 /// Random questions after each operation, beside the census, the live one and that about stories.

@@ -11,11 +11,11 @@ mod comparison;
 mod corrections;
 mod dice;
 mod doors;
-mod life;
 mod logs;
 mod measures;
 mod members;
 mod model;
+mod operations;
 mod question;
 mod readers;
 mod schedule;
@@ -25,10 +25,9 @@ mod store_requests;
 mod stories;
 mod traffic;
 
-use life::Life;
+use crate::common::runs::{jobs, number, say};
+use operations::Life;
 use schedule::Schedule;
-use std::io::Write as _;
-use std::num::NonZeroUsize;
 use std::time::Instant;
 use tidemark_simulation::repeatable;
 use tidemark_simulation::seeds::run_seeds;
@@ -41,11 +40,10 @@ fn complete_answers_are_right_through_months_of_ordinary_use() {
     let first = number("TIDEMARK_LIFE_FIRST", 1);
     let seeds = first..first + number("TIDEMARK_LIFE_SEEDS", 3);
     let without = std::env::var("TIDEMARK_LIFE_WITHOUT").unwrap_or_default();
-    let jobs = std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
     let mut failed = Vec::new();
     run_seeds(
         seeds,
-        jobs,
+        jobs(),
         |seed| live(&Schedule::draw(seed, &without)),
         |seed, outcome| {
             match outcome {
@@ -90,15 +88,6 @@ fn command(seed: u64, without: &str) -> String {
     let without =
         if without.is_empty() { String::new() } else { format!(" TIDEMARK_LIFE_WITHOUT={without}") };
     format!(
-        "TIDEMARK_LIFE_FIRST={seed} TIDEMARK_LIFE_SEEDS=1{without} cargo test -p tidemark-simulation --test life"
+        "TIDEMARK_LIFE_FIRST={seed} TIDEMARK_LIFE_SEEDS=1{without} cargo test -p tidemark-simulation --test all life::complete_answers"
     )
-}
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().unwrap())
-}
-
-/// Writes to the terminal directly, because the test runner hides the output of passing tests.
-fn say(text: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
