@@ -45,8 +45,8 @@ impl Program {
     /// Returns the first unknown part of a command, or of a flag on its own.
     fn wrong_in(&self, text: &str) -> Option<String> {
         let text = text.split("  #").next().unwrap_or_default();
-        // For these programs, `tidemark` is the name of something else.
-        if matches!(text.split_whitespace().next(), Some("kubectl" | "docker")) {
+        // For these programs, `tidemark` is only an argument.
+        if matches!(text.split_whitespace().next(), Some("kubectl" | "docker" | "edge/e2e/real/run")) {
             return None;
         }
         let mut words = text.split_whitespace().skip_while(|word| !is_program(word));

@@ -3,6 +3,8 @@
 //! Each page that code names must exist, too. The tests never open links to other sites.
 
 use super::markdown::Page;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -52,12 +54,20 @@ fn lost(repository: &Path, file: &Path, page: &Page, to: &str) -> Option<String>
     let anchor = anchor?;
     let there = match path {
         "" => page.anchors.iter().any(|name| name == anchor),
-        _ if target.extension().is_some_and(|extension| extension == "md") => {
-            Page::of(&fs::read_to_string(&target).unwrap()).anchors.iter().any(|name| name == anchor)
-        }
+        _ if target.extension().is_some_and(|extension| extension == "md") => has_anchor(target, anchor),
         _ => false,
     };
     (!there).then(|| "there is no such heading".to_owned())
+}
+
+/// Parses each document only once, because a thousand links lead to a hundred of them.
+fn has_anchor(document: PathBuf, anchor: &str) -> bool {
+    static ANCHORS: Mutex<BTreeMap<PathBuf, Vec<String>>> = Mutex::new(BTreeMap::new());
+    let mut by_document = ANCHORS.lock();
+    let anchors = by_document
+        .entry(document)
+        .or_insert_with_key(|document| Page::of(&fs::read_to_string(document).unwrap()).anchors);
+    anchors.iter().any(|name| name == anchor)
 }
 
 /// Resolves `path` relative to `folder`, without access to the file system.
