@@ -44,7 +44,7 @@ class Program:
 
     def there(self):
         """Returns the program's path. Fails the check if it does not exist."""
-        expect(self.path and self.path.exists(), "the program is not built: run `cargo build`, or give --program")
+        expect(self.path and self.path.exists(), "the program is not built: run `cargo build -F dev`, or give --program")
         return self.path
 
     def has(self, part):

@@ -22,7 +22,7 @@ const TIMEOUT = { timeout: 60_000 };
 function program() {
   const built = ["debug", "release"].map((kind) => join(HERE, "../../../target", kind, "tidemark"));
   const found = process.env.TIDEMARK_PROGRAM ?? built.find((path) => existsSync(path));
-  assert.ok(found, "there is no tidemark in target/: run cargo build, or name one with TIDEMARK_PROGRAM");
+  assert.ok(found, "there is no tidemark in target/: run cargo build -F dev, or name one with TIDEMARK_PROGRAM");
   return found;
 }
 

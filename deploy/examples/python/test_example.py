@@ -35,7 +35,7 @@ def program() -> str:
     found = [target / kind / "tidemark" for kind in ("debug", "release") if (target / kind / "tidemark").exists()]
     named = os.environ.get("TIDEMARK_PROGRAM") or (found and str(found[0]))
     if not named:
-        sys.exit("there is no tidemark in target/: run cargo build, or name one with TIDEMARK_PROGRAM")
+        sys.exit("there is no tidemark in target/: run cargo build -F dev, or name one with TIDEMARK_PROGRAM")
     return named
 
 
