@@ -13,6 +13,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tidemark_history::format::cold::OldEvents;
@@ -36,7 +37,7 @@ async fn update(
     tables: &[DeltaTable],
 ) -> Result<BTreeMap<DeltaTable, DeltaReport>, DeltaError> {
     Tables(tables.iter().copied().collect())
-        .update(&HistoryAccess::new(world.context(writer), old_schema()))
+        .update(&HistoryAccess::new(world.context(writer), Arc::clone(&world.schema)))
         .await
 }
 
@@ -332,6 +333,51 @@ async fn tables_follow_the_corrections_of_owners_and_their_undoing_in_every_form
     let coloured = world.events.iter().filter(|event| event.dimensions.contains_key("colour")).count();
     let rows = rows_of(&world, DeltaTable::AllEvents).await;
     assert_eq!(rows.iter().filter(|row| row["more"].to_string().contains("colour")).count(), coloured);
+}
+
+async fn check_revenue(world: &World, form: &str) {
+    update(world, 1, &ALL).await.unwrap();
+    let rows = rows_of(world, DeltaTable::Rows).await;
+    for (url, revenue) in [("/thanks", 990), ("/hot", 700), ("/admin", -250)] {
+        let page =
+            Vec::from_iter(rows.iter().filter(|row| row["url"] == Field::Str(url.to_owned())).cloned());
+        assert_eq!((page.len(), sum(&page, "revenue_cents")), (1, revenue), "{url} in {form}");
+    }
+    // Events have their kinds, and keep their amounts without a sign.
+    assert_eq!(sum(&rows_of(world, DeltaTable::AllEvents).await, "revenue_cents"), 2_740, "{form}");
+}
+
+#[tokio::test]
+async fn refunds_lower_the_revenue_of_rows_in_every_form() {
+    let mut world = World::new(4).await;
+    let measures = [&world::MEASURES[..], &["revenue_cents=sum(revenue_cents)"]].concat();
+    world.schema = world::schema(&["device", "country"], &measures);
+    let sales = [
+        // A server has corrected the amount of this order.
+        ("purchase", "/thanks".to_owned(), 100),
+        ("amount:purchase", "/thanks".to_owned(), 990),
+        ("amount:refund:purchase", "/thanks".to_owned(), 100),
+        ("purchase", salted_page("/hot", 1), 1_000),
+        ("refund", salted_page("/hot", 2), 300),
+        ("refund:donate", "/admin".to_owned(), 200),
+        ("Order Refunded", "/admin".to_owned(), 50),
+    ];
+    let sales = sales.map(|(kind, url, cents)| TestEvent {
+        site: "site0.com".to_owned(),
+        url,
+        time_ms: bucket(day(), 7).time().as_unix_ms(),
+        kind,
+        visitor: Some(1),
+        dimensions: BTreeMap::new(),
+        values: [("revenue_cents", cents)].into(),
+    });
+    world.commit(&sales).await;
+    check_revenue(&world, "a commit").await;
+    jobs::compact(&world.context(1), day()).await.unwrap().unwrap();
+    check_revenue(&world, "a compacted day").await;
+    world.clock.set(day().end().plus(world::days(60)));
+    jobs::expire(&world.context(1), &Retention::default()).await.unwrap().unwrap();
+    check_revenue(&world, "a cold day").await;
 }
 
 /// Returns a world with seventeen days in cold tables: one more than a version adds.
