@@ -11,6 +11,7 @@ use tidemark_model::data::blocks::hot_keys::{unsalted_url, url_of};
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId, page_hash};
 use tidemark_model::data::calendar::ALL_SITES;
 use tidemark_model::data::frames::frame::{Frame, SiteFacts};
+use tidemark_model::data::frames::measure::MeasureColumn;
 use tidemark_model::data::frames::rows::{FramePart, SegmentRows};
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::BucketStart;
@@ -61,6 +62,7 @@ pub(crate) async fn rows(
     let period = if source.is_by_day() { "1d" } else { "5m" };
     let mut encoder = RowsEncoder {
         schema: Arc::clone(files.schema()),
+        schema_with_refunds: Arc::new(files.schema().with_refunds()),
         settings: Arc::clone(settings),
         period,
         ..RowsEncoder::default()
@@ -78,6 +80,8 @@ pub(crate) async fn rows(
 #[derive(Default)]
 struct RowsEncoder {
     schema: Arc<Schema>,
+    /// Schema of the rows until they are written. Sums have no sign, so refunds are subtracted after the last merge.
+    schema_with_refunds: Arc<Schema>,
     settings: Arc<Settings>,
     period: &'static str,
     files: Vec<DeltaFile>,
@@ -101,14 +105,14 @@ impl RowsEncoder {
             self.facts.entry((site.clone(), *bucket)).or_default().merge(facts);
         }
         let parts: Vec<FramePart<'_>> = batch.frames.iter().map(|frame| part(frame)).collect();
-        let mut rows = SegmentRows::of(&self.schema, &parts);
+        let mut rows = SegmentRows::of(&self.schema_with_refunds, &parts);
         rows.facts.clear();
         if self.settings.corrections(ALL_SITES).has_moves() || !self.settings.removed().is_empty() {
             self.settings.correct_rows(&mut rows);
             rows = self.merged(&of_shards(&rows, &|_, _| true));
         }
         if !rows.urls.iter().any(|url| unsalted_url(url).is_some()) {
-            return self.write(&rows);
+            return self.write(rows);
         }
         let shards = fine_shards();
         for (site, url) in rows.site.iter().zip(&rows.url) {
@@ -123,20 +127,30 @@ impl RowsEncoder {
         self.waiting.extend(of_shards(&rows, &|_, shard| hot.contains(&shard)));
         let others = of_shards(&rows, &|_, shard| !hot.contains(&shard));
         self.hot = hot;
-        self.write(&self.merged(&others))
+        self.write(self.merged(&others))
     }
 
     /// Returns the rows of frames, sorted and without facts.
     fn merged(&self, buckets: &[Frame]) -> SegmentRows {
         let parts: Vec<FramePart<'_>> = buckets.iter().map(part).collect();
-        let mut rows = SegmentRows::of(&self.schema, &parts);
+        let mut rows = SegmentRows::of(&self.schema_with_refunds, &parts);
         rows.facts.clear();
         rows
     }
 
-    fn write(&mut self, rows: &SegmentRows) -> Result<(), WriteError> {
+    fn write(&mut self, mut rows: SegmentRows) -> Result<(), WriteError> {
+        if let Some(at) = self.schema.revenue_index()
+            && let Some(refunds) = rows.measures.pop()
+            && let MeasureColumn::Integers(amounts) = &mut rows.measures[at]
+        {
+            for (row, amount) in amounts.iter_mut().enumerate() {
+                // The sum has added each refund, so it loses it twice. The column is signed, and reads a wrapped number as a negative one.
+                *amount = amount.wrapping_sub(refunds.number(row).wrapping_mul(2));
+            }
+        }
+        rows.schema = Arc::clone(&self.schema);
         if !rows.is_empty() {
-            self.files.push(write_rows(rows, self.period)?);
+            self.files.push(write_rows(&rows, self.period)?);
         }
         Ok(())
     }
@@ -144,7 +158,7 @@ impl RowsEncoder {
     /// Returns the files of rows, and that of the receipts.
     fn finish(mut self) -> Result<(Vec<DeltaFile>, DeltaFile), WriteError> {
         let waiting = std::mem::take(&mut self.waiting);
-        self.write(&self.merged(&waiting))?;
+        self.write(self.merged(&waiting))?;
         if self.files.is_empty() {
             // A source without a file would be read again at each update.
             self.files.push(write_rows(&SegmentRows::new(Arc::clone(&self.schema)), self.period)?);

@@ -357,7 +357,11 @@ impl DeltaUpdate<'_> {
 
     /// Returns the end of the names of a day's units.
     fn suffix(&self, table: DeltaTable, day: DayStart) -> String {
-        let digest = self.settings.copy_digest(&(day.time()..day.end()));
+        // Subtracting refunds counts as a correction, so that stored rows which add them are replaced. Receipts share the names of rows.
+        let subtracts_refunds = matches!(table, DeltaTable::Rows | DeltaTable::Receipts)
+            && self.files.schema().revenue_index().is_some();
+        let digest =
+            self.settings.copy_digest(&(day.time()..day.end())).wrapping_add(u64::from(subtracts_refunds));
         if digest == 0 || table == DeltaTable::Raw {
             String::new()
         } else {

@@ -13,6 +13,7 @@ pub(crate) use sources::join_more_names;
 pub use sources::{DimensionSource, KIND_FIELD, MINUTE_FIELD, MORE_NAMES, MORE_PREFIX, is_ad_hoc};
 
 use crate::data::events::event::OTHER_REQUEST;
+use crate::data::events::refund::is_refund;
 use crate::data::frames::dictionary::id_index::IdIndex;
 use crate::data::frames::dictionary::mix;
 use crate::data::frames::measure::moments::VisitorPart;
@@ -140,6 +141,9 @@ pub(crate) fn is_automatic_dimension(name: &str) -> bool {
 
 /// Value with the amount of a purchase, and the default measure that sums it.
 pub const REVENUE: &str = "revenue_cents";
+
+/// Name and kind of the measure that sums all refunds. Names and definitions are trimmed, so no user can write it.
+const ALL_REFUNDS: &str = " refunds";
 
 /// Values that edges, trackers and log imports add by themselves.
 const AUTOMATIC_VALUES: [&str; 11] = [
@@ -283,6 +287,27 @@ impl Schema {
         self.measures.iter().find(|measure| measure.name == name)
     }
 
+    /// Returns the position of the measure that refunds lower: `revenue_cents`, if it has its default definition.
+    pub fn revenue_index(&self) -> Option<usize> {
+        let at = self.measure_index(REVENUE)?;
+        let Measure { aggregate, event_kind, .. } = &self.measures[at];
+        (event_kind.is_none() && matches!(aggregate, Aggregate::Sum(value) if value == REVENUE)).then_some(at)
+    }
+
+    /// Appends a measure with the amounts of all refunds, if the schema has a [revenue](Self::revenue_index). No file stores that measure.
+    #[must_use]
+    pub fn with_refunds(&self) -> Self {
+        let mut schema = self.clone();
+        if self.revenue_index().is_some() {
+            schema.measures.push(Measure {
+                name: ALL_REFUNDS.to_owned(),
+                aggregate: Aggregate::Sum(REVENUE.to_owned()),
+                event_kind: Some(ALL_REFUNDS.to_owned()),
+            });
+        }
+        schema
+    }
+
     /// Returns the names of the values that measures read, each once.
     pub fn values(&self) -> &[String] {
         &self.values
@@ -356,6 +381,7 @@ impl Measure {
     /// Distinct visitors and distributions describe people, and leave out [`OTHER_REQUEST`].
     pub fn counts(&self, kind: &str) -> bool {
         match (&self.event_kind, &self.aggregate) {
+            (Some(kinds), _) if kinds == ALL_REFUNDS => is_refund(kind),
             (Some(kinds), _) => {
                 kinds.split('|').any(|pattern| pattern == kind || (pattern == "*" && !is_mark(kind)))
             }

@@ -157,7 +157,7 @@ impl HistoryAccess {
         Ok(ColdEvents::new(plan, parts))
     }
 
-    /// Opens the segments of a source. Its rows lack the hidden events.
+    /// Opens the segments of a source. Its rows lack the hidden events. Rows that are made from events have the [refunds](Schema::with_refunds).
     ///
     /// # Errors
     /// If a segment cannot be read.
@@ -175,6 +175,10 @@ impl HistoryAccess {
         };
         for group in &mut groups {
             group.hidden = hidden.to_vec();
+            group.schema = Arc::new(group.schema.with_refunds());
+            for input in &mut group.inputs {
+                input.selection.measures = group.schema.measures().to_vec();
+            }
         }
         let batches = divide_into_batches(&groups, ROWS_AT_ONCE, self.shards()).into_iter();
         Ok(RowBatches { loader, groups, batches })

@@ -15,7 +15,7 @@ use crate::data::blocks::order::IdRule;
 use crate::data::events::refund::{
     COMMON_TEXTS, KINDS, PREFIXES, PURCHASE, amount_kind, is_amount, is_refund,
 };
-use crate::data::schema::{Aggregate, REVENUE, Schema};
+use crate::data::schema::{REVENUE, Schema};
 use crate::pages::{Days, FactSource};
 use crate::query::{MAX_LIMIT, Query, kind_filter_name, split_ratio};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,10 +59,7 @@ type Refunded<'a> = BTreeMap<Vec<&'a str>, [i128; 2]>;
 impl NetRevenue {
     /// Returns `None` unless a query has the measure `revenue_cents`, with its default definition.
     pub fn for_query(query: &v1::Query, schema: &Schema) -> Option<Self> {
-        let measure = schema.measure(REVENUE).filter(|measure| measure.event_kind.is_none())?;
-        if !matches!(measure.aggregate, Aggregate::Sum(_)) || measure.aggregate.value() != Some(REVENUE) {
-            return None;
-        }
+        schema.revenue_index()?;
         let mut net = Self::new(query, REVENUE)?;
         net.subtract_included(schema);
         net.refunds.extend_from_within(..);

@@ -123,7 +123,7 @@ impl InputLoader {
             loaded.add(part);
         }
         for (footer, day_rows) in &group.cold {
-            loaded.add(self.cold(footer, day_rows, shards, group.hidden.clone()).await?);
+            loaded.add(self.cold(group, footer, day_rows, shards).await?);
         }
         Ok(loaded)
     }
@@ -142,15 +142,16 @@ impl InputLoader {
 
     async fn cold(
         &self,
+        group: &InputGroup,
         footer: &ColdFooter,
         day_rows: &DayDivision,
         shards: &Range<u32>,
-        hidden: Vec<Arc<HiddenEvents>>,
     ) -> Result<LoadedPart, JobError> {
         let count = self.segment_store.shards;
         let shards = Some(shards.clone().filter_map(|shard| count.shard(shard)).collect());
+        let hidden = group.hidden.clone();
         let request =
-            ColdRequest { shards, hidden, ..ColdRequest::of_export(footer.schema(), day_rows.spans()) };
+            ColdRequest { shards, hidden, ..ColdRequest::of_export(&group.schema, day_rows.spans()) };
         let mut part = LoadedPart { of_days: true, ..LoadedPart::default() };
         for frame in self.segment_store.cold_rows(footer, request).await?.frames {
             let start_of = |site: &str| day_rows.start_of(site, frame.start());
