@@ -332,3 +332,50 @@ async fn a_topic_that_was_created_again_needs_another_name() {
     Consumer::new(config, Arc::new(FixedClock)).unwrap().run().await.unwrap();
     assert_ne!(producer_id("", TOPIC, 0), producer_id("second", TOPIC, 0));
 }
+
+#[tokio::test]
+async fn no_message_is_skipped_in_a_new_topic_that_has_passed_the_old_position() {
+    let broker = Broker::start(&[]).await;
+    let folder = tempfile::tempdir().unwrap();
+    broker.create_topic();
+    for batch in [0..2, 2..3] {
+        produce(&broker, 0, numbers(batch)).await;
+        consume(&broker, &folder).await.unwrap();
+    }
+    broker.create_topic();
+    produce(&broker, 0, numbers(10..15)).await;
+
+    let (coordinator, address) = Coordinator::start().await;
+    let mut config = config(&broker, address, folder.path());
+    for _restart in 0..2 {
+        let consumer = Consumer::new(config.clone(), Arc::new(FixedClock)).unwrap();
+        assert!(consumer.run().await.unwrap_err().to_string().contains("--cluster"));
+    }
+    config.cluster = "second".to_owned();
+    Consumer::new(config, Arc::new(FixedClock)).unwrap().run().await.unwrap();
+    assert_eq!(coordinator.counted.lock().len(), 5);
+}
+
+#[tokio::test]
+async fn a_running_consumer_stops_at_a_topic_that_was_created_again() {
+    let broker = Broker::start(&[]).await;
+    let (coordinator, address) = Coordinator::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let config = ConsumerConfig { until_end: false, ..config(&broker, address, folder.path()) };
+    let consumer = Consumer::new(config, Arc::new(FixedClock)).unwrap();
+    let creating = async {
+        for (values, end) in [(0..3, 3), (10..15, 5)] {
+            broker.create_topic();
+            produce(&broker, 0, numbers(values)).await;
+            while consumer.positions.get(0) != Some(end) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = creating => panic!("the first three messages of the new topic were skipped"),
+        ended = consumer.run() => assert!(ended.unwrap_err().to_string().contains("--cluster")),
+    }
+    assert_eq!(coordinator.counted.lock().len(), 3);
+}

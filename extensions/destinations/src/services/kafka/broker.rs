@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -76,6 +76,8 @@ impl RawBatch<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct Broker {
     pub(crate) port: u16,
+    /// With 0, the broker has no ids of topics, as before Kafka 2.8.
+    pub(crate) topic_id: AtomicU64,
     /// Number of partitions beyond those of the start.
     pub(crate) added: AtomicI32,
     /// Offset of the oldest message of partition 0.
@@ -104,6 +106,11 @@ fn string(bytes: &mut &[u8]) -> Option<String> {
 
 fn put_string(out: &mut Vec<u8>, text: &str) {
     out.put_i16(text.len() as i16);
+    out.put_slice(text.as_bytes());
+}
+
+fn put_compact_string(out: &mut Vec<u8>, text: &str) {
+    out.put_u8(text.len() as u8 + 1);
     out.put_slice(text.as_bytes());
 }
 
@@ -163,8 +170,9 @@ impl Broker {
             response.put_i32(correlation);
             string(&mut request);
             match (key, version) {
-                (18, 3) => versions(self.max_fetch_version.load(Ordering::Relaxed), &mut response),
-                (3, 1) => self.metadata(&mut response),
+                (18, 3) => self.versions(&mut response),
+                (3, 1 | 4) => self.metadata(version, &mut response),
+                (3, 10) => self.metadata_with_id(request, &mut response),
                 (0, 3) => self.produce(request, &mut response),
                 (1, 4..=10) => self.fetch(version, request, &mut response).await,
                 (2, 1) => self.offset(request, &mut response),
@@ -175,12 +183,33 @@ impl Broker {
         }
     }
 
-    fn metadata(&self, out: &mut Vec<u8>) {
+    fn versions(&self, out: &mut Vec<u8>) {
+        let fetch = self.max_fetch_version.load(Ordering::Relaxed);
+        let metadata = if self.topic_id.load(Ordering::Relaxed) == 0 { 1 } else { 12 };
+        out.put_i16(0);
+        out.put_u8(6);
+        for (key, least, most) in [(0, 3, 3), (1, 4, fetch), (2, 1, 1), (3, 1, metadata), (18, 0, 3)] {
+            for number in [key, least, most] {
+                out.put_i16(number);
+            }
+            out.put_u8(0);
+        }
+        out.put_i32(0);
+        out.put_u8(0);
+    }
+
+    fn metadata(&self, version: i16, out: &mut Vec<u8>) {
+        if version == 4 {
+            out.put_i32(0); // throttle_time_ms
+        }
         out.put_i32(1);
         out.put_i32(7);
         put_string(out, "127.0.0.1");
         out.put_i32(self.port.into());
         out.put_i16(-1);
+        if version == 4 {
+            put_string(out, "cluster");
+        }
         out.put_i32(7);
         out.put_i32(1);
         out.put_i16(0);
@@ -194,6 +223,36 @@ impl Broker {
                 out.put_i32(number);
             }
         }
+    }
+
+    /// Responds in version 10, without the partitions. Headers and structs end with their number of tagged fields.
+    fn metadata_with_id(&self, request: &[u8], out: &mut Vec<u8>) {
+        let mut expected = vec![0, 2];
+        expected.put_u128(0);
+        put_compact_string(&mut expected, TOPIC);
+        expected.put_bytes(0, 5);
+        assert_eq!(request, expected, "one topic by name, which the broker must not create");
+        out.put_u8(0);
+        out.put_i32(0); // throttle_time_ms
+        out.put_u8(2); // one broker
+        out.put_i32(7);
+        put_compact_string(out, "127.0.0.1");
+        out.put_i32(self.port.into());
+        out.put_bytes(0, 2); // no rack
+        put_compact_string(out, "cluster");
+        out.put_i32(7); // controller_id
+        out.put_u8(2); // one topic
+        out.put_i16(0);
+        put_compact_string(out, TOPIC);
+        out.put_u128(self.topic_id.load(Ordering::Relaxed).into());
+        out.put_slice(&[0, 1]); // not internal, no partitions
+        out.put_bytes(0, 10); // authorized operations of the topic and the cluster
+    }
+
+    /// Replaces the topic with an empty one that has a new id.
+    pub(crate) fn create_topic(&self) {
+        self.batches.lock().clear();
+        self.topic_id.fetch_add(1, Ordering::Relaxed);
     }
 
     fn produce(&self, mut request: &[u8], out: &mut Vec<u8>) {
@@ -346,17 +405,4 @@ impl Broker {
             *self.produced.lock() += 1;
         }
     }
-}
-
-fn versions(max_fetch_version: i16, out: &mut Vec<u8>) {
-    out.put_i16(0);
-    out.put_u8(6);
-    for (key, least, most) in [(0, 3, 3), (1, 4, max_fetch_version), (2, 1, 1), (3, 1, 1), (18, 0, 3)] {
-        for number in [key, least, most] {
-            out.put_i16(number);
-        }
-        out.put_u8(0);
-    }
-    out.put_i32(0);
-    out.put_u8(0);
 }
