@@ -10,6 +10,7 @@ mod metrics;
 mod partition;
 mod positions;
 mod post;
+mod topic_id;
 mod transactions;
 
 use crate::services::kafka::open_topic;
@@ -86,6 +87,15 @@ pub enum ConsumeError {
         end: i64,
         /// Offset of the next message to read.
         position: i64,
+    },
+    /// The topic has another id than the one that was read under this name. None of its messages was posted.
+    #[error(
+        "the topic was created again: give it another --cluster, or delete {} if it is a copy with the same offsets",
+        path.display()
+    )]
+    CreatedAgain {
+        /// File with the id of the earlier topic.
+        path: PathBuf,
     },
     /// Check the address of the coordinator and the token.
     #[error("the coordinator does not accept posts: {0}")]
@@ -243,6 +253,7 @@ impl Consumer {
                     continue;
                 }
             };
+            self.positions.check_topic(reader.topic_id)?;
             failures = 0;
             if fetched.next == position {
                 tokio::time::sleep(PAUSE).await;
@@ -272,6 +283,7 @@ impl Consumer {
                 }
             }
         };
+        self.positions.check_topic(reader.topic_id)?;
         let position = self.positions.get(partition).unwrap_or(oldest);
         if position > end {
             return Err(ConsumeError::Shorter { partition, end, position });

@@ -2,8 +2,9 @@
 
 use super::fetch::FetchRequest;
 use super::messages::FetchedMessages;
+use super::topic_id::{TopicId, TopicIdRequest, TopicIdResponse};
 use rskafka::client::error::ProtocolError;
-use rskafka::messenger::Messenger;
+use rskafka::messenger::{Messenger, RequestError};
 use rskafka::protocol::api_key::ApiKey;
 use rskafka::protocol::api_version::{ApiVersion, ApiVersionRange};
 use rskafka::protocol::messages::{
@@ -63,17 +64,27 @@ pub(super) struct PartitionReader<'a> {
     partition: i32,
     /// Taken out for a request, so that a failure leads to a new search for the leader.
     leader: Option<Connection>,
+    /// Read after the latest offsets or messages, so a known id proves that they are of the known topic. `None` before Kafka 2.8.
+    pub(super) topic_id: Option<TopicId>,
 }
 
 impl<'a> PartitionReader<'a> {
     pub(super) fn new(brokers: &'a [String], topic: &'a str, partition: i32) -> Self {
-        Self { configured_brokers: brokers, discovered_brokers: Vec::new(), topic, partition, leader: None }
+        Self {
+            configured_brokers: brokers,
+            discovered_brokers: Vec::new(),
+            topic,
+            partition,
+            leader: None,
+            topic_id: None,
+        }
     }
 
     /// Returns the offsets of the messages that exist.
     pub(super) async fn offsets(&mut self) -> Result<Range<i64>, PartitionError> {
         let leader = self.take_leader().await?;
         let offsets = self.offset(&leader, EARLIEST).await?..self.offset(&leader, LATEST).await?;
+        self.topic_id = self.read_topic_id(&leader).await?;
         self.leader = Some(leader);
         Ok(offsets)
     }
@@ -86,6 +97,9 @@ impl<'a> PartitionReader<'a> {
             let response = within(REQUEST_TIMEOUT, leader.request(request)).await?;
             if let Some(error) = response.error {
                 return Err(error.into());
+            }
+            if !response.batches.is_empty() {
+                self.topic_id = self.read_topic_id(&leader).await?;
             }
             // An empty response to a throttled client is not the end of the partition.
             if response.throttle_ms <= 0 || !response.batches.is_empty() {
@@ -118,6 +132,16 @@ impl<'a> PartitionReader<'a> {
             }
         }
         Err(failed("the broker names no offset"))
+    }
+
+    async fn read_topic_id(&self, leader: &Connection) -> Result<Option<TopicId>, PartitionError> {
+        let request = leader.request(TopicIdRequest(self.topic.to_owned()));
+        match timeout(REQUEST_TIMEOUT, request).await.map_err(failed)? {
+            Ok(TopicIdResponse { error: None, id }) => Ok(id),
+            Ok(TopicIdResponse { error: Some(error), .. }) => Err(error.into()),
+            Err(RequestError::NoVersionMatch { .. }) => Ok(None),
+            Err(error) => Err(failed(error)),
+        }
     }
 
     async fn take_leader(&mut self) -> Result<Connection, PartitionError> {

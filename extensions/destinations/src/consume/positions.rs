@@ -1,7 +1,9 @@
 //! File with the positions of a consumer in the partitions of a topic.
 //!
-//! The positions only save reading messages again. So the file is written without fsync, and may be deleted.
+//! The positions only save reading messages again. So the file is written without fsync, and may be deleted. A second file has the id of their
+//! topic.
 
+use super::topic_id::TopicId;
 use super::{ConsumeError, ConsumerConfig};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -31,6 +33,19 @@ impl Positions {
             Err(error) => return Err(failed(error)),
         };
         Ok(Self { file, next: Mutex::new(next) })
+    }
+
+    /// Stores the first id of the topic, and refuses any other: a new topic uses the offsets again, and so the identities of counted messages.
+    pub(super) fn check_topic(&self, id: Option<TopicId>) -> Result<(), ConsumeError> {
+        let Some(id) = id else { return Ok(()) };
+        let path = self.file.with_extension("id");
+        match fs::read_to_string(&path).ok().and_then(|text| text.parse::<TopicId>().ok()) {
+            Some(stored) if stored == id => Ok(()),
+            Some(_) => Err(ConsumeError::CreatedAgain { path }),
+            None => {
+                fs::write(&path, id.to_string()).map_err(|source| ConsumeError::Position { path, source })
+            }
+        }
     }
 
     pub(super) fn get(&self, partition: i32) -> Option<i64> {
