@@ -75,13 +75,9 @@ async fn compare_weeks(
     let Weeks { own, plan, earlier, memory } = weeks;
     let bytes = reserve_columns(asker, &own, period.row_count(&own))?;
     let mut answer = run_in_place(bytes + memory.bytes(), || period.finish(own, &plan, &earlier));
-    if asked.wire.versus == WHY && !asked.wire.group_by.is_empty() {
-        Box::pin(why::explain_sites(asker, asked, &mut answer)).await?;
-    } else if asked.wire.versus == WHY {
-        for unusual in period.unusual_counts(&answer, &earlier) {
-            Box::pin(why::explain(asker, &asked.query, &unusual, answer.facts.get_or_insert_default()))
-                .await?;
-        }
+    if asked.wire.versus == WHY {
+        let counts = period.unusual_counts(&answer, &earlier);
+        Box::pin(why::explain(asker, &asked.query, &counts, answer.facts.get_or_insert_default())).await?;
     }
     Ok(answer)
 }

@@ -167,14 +167,19 @@ async fn goals_of_the_same_name_add_up() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_site_has_its_verdict_its_reason_and_its_top_story() {
     let cluster = start().await;
-    let answer = ask(&cluster, "groupBy=site&versus=usual:why").await;
+    let question = "measures=views,visitors&versus=usual:why";
+    let answer = ask(&cluster, &format!("groupBy=site&{question}")).await;
     let verdicts = json!([["a.example", "better"], ["b.example", "usual"], ["c.example", "usual"]]);
     assert_eq!(columns(&answer, "site verdict.views"), verdicts);
-    let alone = listed(&cluster, "/v1/query?site=a.example&from=yesterday&to=today&versus=usual:why").await;
-    let mut reason = alone["facts"]["why"][0].clone();
-    assert!(reason["text"].as_str().unwrap().contains("forum"), "{alone}");
-    reason["site"] = json!("a.example");
-    assert_eq!(answer["facts"]["why"], json!([reason]));
+    let alone =
+        listed(&cluster, &format!("/v1/query?site=a.example&from=yesterday&to=today&{question}")).await;
+    let mut reasons = alone["facts"]["why"].as_array().unwrap().clone();
+    assert_eq!(reasons.len(), 2, "{alone}");
+    for reason in &mut reasons {
+        assert!(reason["text"].as_str().unwrap().contains("forum"), "{alone}");
+        reason["site"] = json!("a.example");
+    }
+    assert_eq!(answer["facts"]["why"], json!(reasons));
 
     let top = ask(&cluster, "groupBy=site,url.title&filter=url!=/storm&limitPerSite=1").await;
     assert_eq!(

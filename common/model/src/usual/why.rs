@@ -15,7 +15,7 @@ mod sentence;
 #[cfg(test)]
 mod tests;
 
-use super::columns::{is_truncated, named_number, number, text, time};
+use super::columns::{is_truncated, named_number, number, text, texts, time};
 use super::measures::traffic_measure;
 use super::period::Period;
 use super::rule::lumps::lump;
@@ -26,6 +26,7 @@ use crate::data::time::{EventTime, Granularity};
 use crate::data::web::visits::VISIT_ENTRY;
 use crate::query::condition::filter_by;
 use crate::query::stories::goal::has_goal;
+use crate::query::stories::sites::narrowed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tidemark_proto::v1;
@@ -88,41 +89,45 @@ pub struct Change {
 }
 
 impl Period<'_> {
-    /// Returns the unusual counts in the [finished](Self::finish) answer of a total.
+    /// Returns the unusual counts in the [finished](Self::finish) answer of a total, or of a list with one row a site.
     pub fn unusual_counts(&self, answer: &v1::Answer, earlier: &EarlierWeeks) -> Vec<Unusual<'_>> {
-        (0..self.measures.0.len()).filter_map(|at| Unusual::new(self, at, answer, earlier)).collect()
+        let mut counts = Vec::new();
+        for row in &answer.rows {
+            let measures = 0..self.measures.0.len();
+            counts.extend(measures.filter_map(|at| Unusual::new(self, at, &answer.columns, row, earlier)));
+        }
+        counts
     }
 }
 
-/// Returns the sites with a verdict other than the usual, from an answer with one row a site. The largest difference comes first.
-pub fn unusual_sites(answer: &v1::Answer) -> Vec<&str> {
-    let mut sites = Vec::new();
-    for row in &answer.rows {
-        let differences = answer.columns.iter().enumerate().filter_map(|(at, measure)| {
-            let verdict =
-                answer.columns.iter().position(|column| *column == Part::Verdict.column(measure))?;
-            Verdict::from_name(text(row, verdict)).filter(|&verdict| verdict != Verdict::Usual)?;
-            Some((number(row, at)? - named_number(&answer.columns, row, &Part::Usual.column(measure))?).abs())
-        });
-        sites.extend(differences.reduce(f64::max).map(|difference| (difference, text(row, 0))));
-    }
-    sites.sort_by(|a, b| b.0.total_cmp(&a.0));
-    sites.into_iter().map(|(_, site)| site).collect()
+/// Returns the sites of some counts, each once. The one with the largest difference comes first.
+pub fn unusual_sites<'c>(counts: &'c [Unusual<'_>]) -> Vec<&'c str> {
+    let mut counts = Vec::from_iter(counts);
+    counts.sort_by(|a, b| b.difference().abs().total_cmp(&a.difference().abs()));
+    let mut seen = BTreeSet::new();
+    counts.into_iter().map(|count| count.total.site.as_str()).filter(|site| seen.insert(*site)).collect()
 }
 
 impl<'a> Unusual<'a> {
-    fn new(period: &'a Period<'a>, at: usize, answer: &v1::Answer, earlier: &EarlierWeeks) -> Option<Self> {
+    fn new(
+        period: &'a Period<'a>,
+        at: usize,
+        columns: &[String],
+        row: &v1::Row,
+        earlier: &EarlierWeeks,
+    ) -> Option<Self> {
         let measure = &period.measures.0[at];
-        let row = answer.rows.first()?;
-        let verdict =
-            answer.columns.iter().rposition(|column| *column == Part::Verdict.column(&measure.name))?;
+        let verdict = columns.iter().rposition(|column| *column == Part::Verdict.column(&measure.name))?;
         if Verdict::from_name(text(row, verdict))? == Verdict::Usual || measure.scale()? != Scale::Count {
             return None;
         }
-        let usual = named_number(&answer.columns, row, &Part::Usual.column(&measure.name))?;
-        let totals = &earlier.series(&[], at)?.numbers;
+        let usual = named_number(columns, row, &Part::Usual.column(&measure.name))?;
+        let group = texts(row, period.group_columns());
+        let series = earlier.series(&group, at)?;
+        let totals = &series.numbers;
+        let weeks = Vec::from_iter(earlier.weeks.iter().map(|week| (week, week.range.start)));
         let mut by_distance = Vec::new();
-        for week in &earlier.weeks {
+        for (week, _) in period.silence(&measure.name).select(Some(series), &weeks) {
             let count = totals.get(&week.range.start).map_or(0.0, |total| total.value);
             // The lists of a week have all of its last bucket, which may just have begun today.
             let length = week.range.end.since(week.range.start);
@@ -133,16 +138,23 @@ impl<'a> Unusual<'a> {
             ));
         }
         by_distance.sort_by(|a, b| a.0.total_cmp(&b.0));
+        let mut own = period.own_query();
+        if let [site] = &group[..] {
+            own = narrowed(&own, site, &period.query.calendar);
+            // The site has passed these filters, which may list hundreds of others.
+            own.filters.retain(|filter| filter.dimension != "site");
+        }
         Some(Self {
             period,
             total: v1::Query {
+                group_by: Vec::new(),
                 measures: vec![measure.name.clone()],
                 order_by: String::new(),
                 limit: ROWS,
                 fill: None,
-                ..period.own_query()
+                ..own
             },
-            count: number(row, at)?,
+            count: number(row, group.len() + at)?,
             usual,
             lump: lump(Scale::Count, Observed::default(), &Vec::from_iter(totals.values().copied())),
             weeks: by_distance.into_iter().take(MIN_WEEKS).map(|(_, week)| week).collect(),

@@ -3,15 +3,15 @@
 use crate::query::{AnswerError, link_scope};
 use crate::screen::sites::in_turns;
 use crate::screen::{Asker, Loaded, facts, goals};
-use futures::future::{BoxFuture, try_join, try_join_all};
+use futures::future::{try_join, try_join_all};
+use std::sync::Arc;
 use tidemark_model::pages::Fact;
-use tidemark_model::plan::Plan;
 use tidemark_model::query::Query;
 use tidemark_model::usual::Completeness;
 use tidemark_model::usual::why::{Change, Unusual, has_names, unusual_sites};
 use tidemark_proto::v1;
 
-/// A reason takes about 35 queries.
+/// A reason takes about 25 queries.
 const MAX_EXPLAINED_SITES: usize = 20;
 
 /// A list is missing. It might have the culprit, so the others prove nothing.
@@ -31,69 +31,55 @@ impl From<AnswerError> for Unknown {
     }
 }
 
-/// Adds the reason to the facts of an answer, or a hint that it is unknown. The numbers are right in both cases.
+/// Adds the reasons to the facts of an answer, or hints that they are unknown. The numbers are right in both cases.
 pub(super) async fn explain(
     asker: &Asker,
     query: &Query,
-    unusual: &Unusual<'_>,
+    counts: &[Unusual<'_>],
     facts: &mut v1::Facts,
 ) -> Result<(), AnswerError> {
-    // A link shows only names that have views.
-    if asker.job().is_for_link() && !unusual.counts_views() {
-        return Ok(());
+    let sites = unusual_sites(counts);
+    if sites.len() > MAX_EXPLAINED_SITES {
+        facts
+            .hints
+            .push(format!("Only the {MAX_EXPLAINED_SITES} sites with the largest differences have reasons."));
     }
-    let name = format!("why from {} {} {:?}", query.from, unusual.has_fallen(), unusual.total);
-    let finding = Box::pin(async {
-        // The usual grows with time, so a reason does not last as long as the events of its range.
-        Ok(Loaded {
-            value: find(&asker.unrepeated(), query.site.only(), unusual).await,
-            bytes: 0,
-            is_lasting: false,
-        })
-    });
-    match &*asker.reused(name, query.site.name(), query.range(), finding).await? {
-        Ok(why) => facts.why.push(why.clone()),
-        Err(unknown) => {
-            let measure = &unusual.total.measures[0];
-            facts.hints.push(format!("The reason for {measure} is unknown: some sources, pages, countries or devices cannot be read."));
-            if *unknown == Unknown::ForNow {
-                asker.repeat_soon();
+    let mut explained = Vec::new();
+    for site in sites.into_iter().take(MAX_EXPLAINED_SITES) {
+        explained.extend(counts.iter().filter(|count| count.total.site == site));
+    }
+    // A link shows only names that have views.
+    explained.retain(|count| count.counts_views() || !asker.job().is_for_link());
+    let reasons = in_turns(explained.iter().map(|count| find_or_reuse(asker, query, count))).await?;
+    for (count, reason) in explained.into_iter().zip(reasons) {
+        let site = (!query.group_by.is_empty()).then_some(&count.total.site);
+        match &*reason {
+            Ok(why) => facts.why.push(v1::Why { site: site.cloned().unwrap_or_default(), ..why.clone() }),
+            Err(unknown) => {
+                let prefix = site.map(|site| format!("{site}: ")).unwrap_or_default();
+                let measure = &count.total.measures[0];
+                facts.hints.push(format!("{prefix}The reason for {measure} is unknown: some sources, pages, countries or devices cannot be read."));
+                if *unknown == Unknown::ForNow {
+                    asker.repeat_soon();
+                }
             }
         }
     }
     Ok(())
 }
 
-/// Adds the reasons of the unusual sites to an answer with one row a site.
-pub(super) async fn explain_sites(
+async fn find_or_reuse(
     asker: &Asker,
-    plan: &Plan,
-    answer: &mut v1::Answer,
-) -> Result<(), AnswerError> {
-    let mut sites = Vec::from_iter(unusual_sites(answer).into_iter().map(str::to_owned));
-    let facts = answer.facts.get_or_insert_default();
-    if sites.len() > MAX_EXPLAINED_SITES {
-        sites.truncate(MAX_EXPLAINED_SITES);
-        facts
-            .hints
-            .push(format!("Only the {MAX_EXPLAINED_SITES} sites with the largest differences have reasons."));
-    }
-    let mut plans = Vec::new();
-    for site in &sites {
-        plans.push(asker.plan(&v1::Query { group_by: Vec::new(), ..plan.for_sites(site) })?);
-    }
-    let totals = in_turns(plans.iter().map(|plan| ask_total(asker, plan))).await?;
-    for (site, total) in sites.into_iter().zip(totals) {
-        let v1::Facts { why, hints, .. } = total.facts.unwrap_or_default();
-        facts.why.extend(why.into_iter().map(|why| v1::Why { site: site.clone(), ..why }));
-        facts.hints.extend(hints.iter().map(|hint| format!("{site}: {hint}")));
-    }
-    Ok(())
-}
-
-/// Boxed, because the layer calls itself.
-fn ask_total<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Result<v1::Answer, AnswerError>> {
-    Box::pin(super::answer(asker, plan))
+    query: &Query,
+    unusual: &Unusual<'_>,
+) -> Result<Arc<Result<v1::Why, Unknown>>, AnswerError> {
+    let site = if query.group_by.is_empty() { query.site.only() } else { Some(unusual.total.site.as_str()) };
+    let name = format!("why from {} {} {:?}", query.from, unusual.has_fallen(), unusual.total);
+    let finding = Box::pin(async {
+        // The usual grows with time, so a reason does not last as long as the events of its range.
+        Ok(Loaded { value: find(&asker.unrepeated(), site, unusual).await, bytes: 0, is_lasting: false })
+    });
+    asker.reused(name, site.unwrap_or(query.site.name()), query.range(), finding).await
 }
 
 async fn find(asker: &Asker, site: Option<&str>, unusual: &Unusual<'_>) -> Result<v1::Why, Unknown> {
