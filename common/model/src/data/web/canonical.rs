@@ -20,7 +20,7 @@ pub use page_parameters::PageParameters;
 pub use plain::PlainAddress;
 pub use session::without_sessions;
 pub use site::{
-    MAX_SITE_BYTES, has_site, is_same_site, site, site_name, site_spelling, site_spellings, spellings_in,
+    MAX_SITE_BYTES, find_spellings, has_site, is_same_site, site, site_name, site_spelling, site_spellings,
 };
 pub use site_list::{
     MAX_LISTED_SITES, first_site, is_site_list, join_sites, listed_sites, lists_site, site_list,

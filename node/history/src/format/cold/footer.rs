@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tidemark_model::data::blocks::sharding::ShardCount;
 use tidemark_model::data::schema::Schema;
 use tidemark_model::data::time::{BUCKET_SECONDS, BucketStart};
-use tidemark_model::data::web::canonical::spellings_in;
+use tidemark_model::data::web::canonical::find_spellings;
 use tidemark_proto::v1;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -415,13 +415,18 @@ pub(super) struct SectionIndex {
 }
 
 /// Lists of entries, which grow as slices are added.
-#[derive(Default)]
 struct Lists {
     positions: HashMap<Chunk, usize, RandomState>,
     lengths: Vec<usize>,
 }
 
 impl Lists {
+    fn new(fields: usize) -> Self {
+        // Each field has keys, totals and sums. A table of small sites has a hundred indexes, and each map would be reallocated five times.
+        let positions = HashMap::with_capacity_and_hasher(3 * fields, RandomState::default());
+        Self { lengths: Vec::with_capacity(positions.capacity()), positions }
+    }
+
     /// Appends entries to the list of all chunks that are as long as this one.
     fn append(&mut self, chunk: Chunk, len: usize) -> Entries {
         let list = *self.positions.entry(chunk).or_insert(self.lengths.len());
@@ -515,7 +520,7 @@ impl SectionIndex {
                 // The empty text takes no chunk.
                 slice.keys.push(slice.events.min(1));
             }
-            let mut lists = Lists::default();
+            let mut lists = Lists::new(field_count(schema));
             let slices = message.slices.iter().map(|slice| lists.place(slice, field_count(schema)));
             let slices = slices.collect::<Option<_>>()?;
             let summary = match &message.summary {
@@ -658,9 +663,7 @@ impl ColdFooter {
     /// Returns the positions of all spellings of a site, or those of all sites. They ascend.
     pub(crate) fn positions(&self, site: Option<&str>) -> std::vec::IntoIter<usize> {
         let mut positions: Vec<usize> = match site {
-            Some(site) => {
-                spellings_in(site, || self.sites()).iter().filter_map(|site| self.position(site)).collect()
-            }
+            Some(site) => find_spellings(site, || self.sites(), |spelling| self.position(spelling)),
             None => (0..self.0.sites.len()).collect(),
         };
         positions.sort_unstable();

@@ -18,7 +18,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use tidemark_model::data::blocks::sharding::{ShardCount, ShardId};
 use tidemark_model::data::schema::Schema;
-use tidemark_model::data::web::canonical::{lists_site, spellings_in};
+use tidemark_model::data::web::canonical::{find_spellings, lists_site};
 use tidemark_proto::v1;
 
 /// Footer of a table or of rows. Cheap to clone, and worth caching.
@@ -129,7 +129,7 @@ impl Footer {
 
     /// Returns the spellings of a site that a [`Selection`](super::Selection) needs for all its rows.
     pub(crate) fn spellings(&self, site: &str) -> Vec<String> {
-        let mut spellings = spellings_in(site, || self.sites());
+        let mut spellings = find_spellings(site, || self.sites(), |spelling| Some(spelling.to_owned()));
         spellings.sort_unstable();
         spellings
     }

@@ -5,7 +5,7 @@
 
 use super::{Frame, FrameOrigin, Site, SiteFacts};
 use crate::data::frames::column::RowSet;
-use crate::data::web::canonical::spellings_in;
+use crate::data::web::canonical::find_spellings;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -132,10 +132,7 @@ impl Frame {
     pub(super) fn ids_of(&self, site: Option<&str>) -> Vec<u32> {
         match site {
             Some(name) if self.sites().eq([name]) => vec![0],
-            Some(name) => {
-                let spellings = spellings_in(name, || self.sites());
-                spellings.iter().filter_map(|spelling| self.site_names.find(spelling)).collect()
-            }
+            Some(name) => find_spellings(name, || self.sites(), |spelling| self.site_names.find(spelling)),
             None => (0..self.sites.len() as u32).collect(),
         }
     }

@@ -47,10 +47,7 @@ pub fn site_spelling(raw: &str) -> Result<Cow<'_, str>, Reason> {
 
 /// Returns the name for a [spelling](site_spelling). Any other text stays as it is.
 pub fn site_name(spelling: &str) -> Cow<'_, str> {
-    // `www.com` is a domain of its own. `www.www.a.com` stays too, so that a name is its own name.
-    let bare = spelling.strip_prefix(WWW).filter(|bare| bare.contains('.') && !bare.starts_with(WWW));
-    let bare = bare.filter(|bare| !is_site_list(bare));
-    let bare = bare.unwrap_or(spelling);
+    let bare = without_www(spelling);
     if !is_international(bare) || bare.len() > MAX_SITE_BYTES {
         return Cow::Borrowed(bare);
     }
@@ -78,22 +75,42 @@ pub fn site_spellings(site: &str) -> Vec<String> {
     spellings
 }
 
-/// Returns the spellings to look up in a table, for a site or a [list](super::site_list). `stored` lists the sites of the table, and is called
-/// only for an international name.
-pub fn spellings_in<'a, I>(sites: &str, stored: impl FnOnce() -> I) -> Vec<String>
+/// Looks up the spellings of a site or a [list](super::site_list) in a table. `stored` lists the sites of the table, and is called only for an
+/// international name.
+pub fn find_spellings<'a, I, T>(
+    sites: &str,
+    stored: impl FnOnce() -> I,
+    mut find: impl FnMut(&str) -> Option<T>,
+) -> Vec<T>
 where
     I: Iterator<Item = &'a str>,
 {
-    if !is_international(sites) {
-        return listed_sites(sites).flat_map(site_spellings).collect();
+    if is_international(sites) {
+        let names: BTreeSet<Cow<'_, str>> = listed_sites(sites).map(site_name).collect();
+        return stored().filter(|spelling| names.contains(&site_name(spelling))).filter_map(find).collect();
     }
-    let names: BTreeSet<Cow<'_, str>> = listed_sites(sites).map(site_name).collect();
-    stored().filter(|spelling| names.contains(&site_name(spelling))).map(str::to_owned).collect()
+    // A query looks its sites up in each bucket of each shard, so all of them share one buffer.
+    let mut with_www = WWW.to_owned();
+    let mut found = Vec::new();
+    for name in listed_sites(sites).map(without_www) {
+        found.extend(find(name));
+        with_www.truncate(WWW.len());
+        with_www.push_str(name);
+        found.extend(find(&with_www).filter(|_| without_www(&with_www) == name));
+    }
+    found
 }
 
 /// Returns true if `stored` has some spelling of a site, or of any site of a list.
 pub fn has_site(stored: &[String], sites: &str) -> bool {
-    spellings_in(sites, || stored.iter().map(String::as_str)).iter().any(|spelling| stored.contains(spelling))
+    let names = || stored.iter().map(String::as_str);
+    !find_spellings(sites, names, |spelling| names().position(|name| name == spelling)).is_empty()
+}
+
+fn without_www(spelling: &str) -> &str {
+    // `www.com` is a domain of its own. `www.www.a.com` stays too, so that a name is its own name.
+    let bare = spelling.strip_prefix(WWW).filter(|bare| bare.contains('.') && !bare.starts_with(WWW));
+    bare.filter(|bare| !is_site_list(bare)).unwrap_or(spelling)
 }
 
 pub(super) fn is_international(site: &str) -> bool {
@@ -105,6 +122,13 @@ pub(super) fn is_international(site: &str) -> bool {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_list_is_looked_up_in_the_usual_spellings_of_its_sites() {
+        let list = "www.a.example b.example localhost www.com www.www.c.example";
+        let found = find_spellings(list, std::iter::empty, |spelling| Some(spelling.to_owned()));
+        assert_eq!(found, Vec::from_iter(listed_sites(list).flat_map(site_spellings)));
+    }
 
     #[test]
     fn all_spellings_of_a_site_have_one_name() {
@@ -125,7 +149,11 @@ mod tests {
     #[test]
     fn every_stored_spelling_is_found() {
         let stored = ["bÜcher.example", "www.a.example", "www.xn--bcher-kva.example"].map(str::to_owned);
-        let found = spellings_in("bücher.example", || stored.iter().map(String::as_str));
+        let found = find_spellings(
+            "bücher.example",
+            || stored.iter().map(String::as_str),
+            |found| Some(found.to_owned()),
+        );
         assert_eq!(found, ["bÜcher.example", "www.xn--bcher-kva.example"]);
         assert!(has_site(&stored, "a.example") && !has_site(&stored, "b.a.example"));
         assert_eq!(site_spellings("www.a.example"), ["a.example", "www.a.example"]);

@@ -58,7 +58,7 @@ pub fn first_site(list: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::data::web::canonical::{site_name, spellings_in};
+    use crate::data::web::canonical::{find_spellings, site_name};
 
     #[test]
     fn equal_sets_of_sites_have_equal_lists() {
@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn a_list_selects_all_spellings_of_its_sites() {
         let stored = ["a.example", "c.example", "www.a.example", "xn--bcher-kva.example"];
-        let found = spellings_in("a.example bücher.example", || stored.into_iter());
+        let found =
+            find_spellings("a.example bücher.example", || stored.into_iter(), |found| Some(found.to_owned()));
         assert_eq!(found, ["a.example", "www.a.example", "xn--bcher-kva.example"]);
         assert_eq!(site_name("www.com zeitung.example"), "www.com zeitung.example");
     }
