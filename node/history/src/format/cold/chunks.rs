@@ -24,7 +24,7 @@ impl ColdPlan {
                 self.add_all_event_chunks(slice, &mut chunks);
                 continue;
             }
-            if self.has_first_shard() {
+            if self.reads_facts() {
                 chunks.extend([0, 1, 2].map(Chunk::Facts));
             }
             if self.slices_without_pages.contains(&(site, position)) {

@@ -493,7 +493,12 @@ impl ColdPlan {
         !source.lacks_shards() || self.has_first_shard()
     }
 
-    pub(super) fn has_first_shard(&self) -> bool {
+    /// Returns true if this reader adds the numbers of late and rejected events. A search for some pages has no use for them.
+    pub(super) fn reads_facts(&self) -> bool {
+        self.has_first_shard() && self.request.sought_pages.is_empty()
+    }
+
+    fn has_first_shard(&self) -> bool {
         let first = self.footer.shards().shard_of(0);
         self.request.shards.as_ref().is_none_or(|shards| shards.contains(first))
     }

@@ -240,7 +240,7 @@ impl SiteScan<'_, '_> {
         if plan.spans_of(slice).is_empty() {
             return Ok(());
         }
-        if plan.has_first_shard() {
+        if plan.reads_facts() {
             self.add_facts(slice)?;
         }
         let Some(source) = plan.source(slice) else { return Ok(()) };
