@@ -294,7 +294,7 @@ impl Schema {
         (event_kind.is_none() && matches!(aggregate, Aggregate::Sum(value) if value == REVENUE)).then_some(at)
     }
 
-    /// Appends a measure with the amounts of all refunds, if the schema has a [revenue](Self::revenue_index). No file stores that measure.
+    /// Returns the schema with a further measure for the amounts of all refunds, if it has a [revenue](Self::revenue_index). No file stores that measure.
     #[must_use]
     pub fn with_refunds(&self) -> Self {
         let mut schema = self.clone();

@@ -90,7 +90,7 @@ pub enum ConsumeError {
     },
     /// The topic has another id than the one that was read under this name. None of its messages was posted.
     #[error(
-        "the topic was created again: give it another --cluster, or delete {} if it is a copy with the same offsets",
+        "the topic was created again: give it another --cluster, or delete {} if the topic is a copy with the same offsets",
         path.display()
     )]
     CreatedAgain {

@@ -64,7 +64,8 @@ pub(super) struct PartitionReader<'a> {
     partition: i32,
     /// Taken out for a request, so that a failure leads to a new search for the leader.
     leader: Option<Connection>,
-    /// Read after the latest offsets or messages, so a known id proves that they are of the known topic. `None` before Kafka 2.8.
+    /// Id of the topic; `None` before Kafka 2.8. It is read after each response with offsets or messages, which costs a round trip. So an
+    /// unchanged id proves that the response came from the same topic.
     pub(super) topic_id: Option<TopicId>,
 }
 

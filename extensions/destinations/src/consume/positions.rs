@@ -1,7 +1,7 @@
 //! File with the positions of a consumer in the partitions of a topic.
 //!
 //! The positions only save reading messages again. So the file is written without fsync, and may be deleted. A second file has the id of their
-//! topic.
+//! topic. Without that file, a topic that was created again passes for the old one.
 
 use super::topic_id::TopicId;
 use super::{ConsumeError, ConsumerConfig};
