@@ -40,6 +40,8 @@ fn events(url: &str, fact: Fact, views: &[Views<'_>]) -> Vec<TestEvent> {
 }
 
 struct Site {
+    /// One site, or a list.
+    name: &'static str,
     cluster: Cluster,
     schema: Schema,
     calendar: Calendar,
@@ -54,6 +56,7 @@ impl Site {
         cluster.hot_keys = HotKeySplitting { at_least_events: 8, times_average: 1 };
         fill(&mut cluster, events, 16, &[]);
         Self {
+            name: SITE,
             cluster,
             schema: Schema::default(),
             calendar: Calendar::default(),
@@ -63,7 +66,7 @@ impl Site {
     }
 
     fn source(&self) -> FactSource {
-        FactSource::new(SITE, &self.schema, self.calendar.clone(), now()).only(self.facts)
+        FactSource::new(self.name, &self.schema, self.calendar.clone(), now()).only(self.facts)
     }
 
     fn resume(&mut self, urls: &[&str], known: Vec<PageViews>) -> Vec<(Finding, PageViews)> {
@@ -197,6 +200,22 @@ fn a_quiet_neighbour_takes_a_busy_page_into_the_older_days_only_if_that_is_new()
         older.filters[0].r#in.sort();
         assert_eq!(older.filters[0].r#in, urls);
     }
+}
+
+#[test]
+fn a_quiet_page_takes_no_other_site_into_the_older_days() {
+    let published = now().minus(Duration::from_hours(48)).to_string();
+    let mut all = events("/quiet", Fact::Title, &[(DAY, 0..1, "Ferry")]);
+    for mut busy in events("/busy", Fact::PublishedAt, &[(DAY, 0..10, &published)]) {
+        busy.site = "coast.example".to_owned();
+        all.push(busy);
+    }
+    let mut sites = Site { name: "coast.example harbour.example", ..Site::new(&all) };
+    let found = sites.look_up(&["coast.example /busy", "harbour.example /quiet"]);
+    assert_eq!(found[0].0.facts.value(Fact::PublishedAt), published);
+    assert_eq!(found[1].0.facts.value(Fact::Title), "Ferry");
+    sites.asked.retain(|query| query.from.starts_with("1970"));
+    assert_eq!(Vec::from_iter(sites.asked.iter().map(|query| query.site.as_str())), [SITE]);
 }
 
 #[test]

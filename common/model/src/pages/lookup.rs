@@ -14,7 +14,7 @@ use super::{Fact, PageFacts, publication_time};
 use crate::data::time::EventTime;
 use crate::query::MAX_FILTER_VALUES;
 use crate::query::partial::Partial;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Answered {
 struct Decision<'a> {
     source: &'a FactSource,
     views: &'a PageViews,
-    /// True if another page needs the variants of the older days.
+    /// True if another page of its site needs the variants of the older days.
     reads_older: bool,
 }
 
@@ -249,7 +249,8 @@ pub struct Lookup<'a> {
     urls: &'a [&'a str],
     pages: Vec<(Finding, PageViews)>,
     waiting: BTreeMap<Question, Vec<usize>>,
-    reads_older: bool,
+    /// Sites with a page that needs the variants of the older days.
+    reading_older: BTreeSet<&'a str>,
 }
 
 impl<'a> Lookup<'a> {
@@ -258,7 +259,8 @@ impl<'a> Lookup<'a> {
     pub fn new(source: &'a FactSource, urls: &'a [&'a str], known: Vec<PageViews>) -> Self {
         assert_eq!(urls.len(), known.len(), "each URL has an entry");
         let pages = known.into_iter().map(|views| (Finding::default(), views)).collect();
-        let mut lookup = Self { source, urls, pages, waiting: BTreeMap::new(), reads_older: false };
+        let mut lookup =
+            Self { source, urls, pages, waiting: BTreeMap::new(), reading_older: BTreeSet::new() };
         for page in 0..urls.len() {
             lookup.decide(page);
         }
@@ -268,10 +270,12 @@ impl<'a> Lookup<'a> {
     /// Returns the requests that must be answered before the next call; `None` at the end. Questions about earlier days wait for all pages that
     /// may come to need them, so that their files are read once.
     pub fn next_requests(&mut self) -> Option<Vec<Request>> {
-        if !self.reads_older
-            && self.waiting.contains_key(&Question::new(Topic::Variants, &self.source.range(Days::Older)))
-        {
-            self.reads_older = true;
+        let older = Question::new(Topic::Variants, &self.source.range(Days::Older));
+        let known_sites = self.reading_older.len();
+        for &page in self.waiting.get(&older).into_iter().flatten() {
+            self.reading_older.insert(self.source.site_of(self.urls[page]));
+        }
+        if self.reading_older.len() > known_sites {
             for page in std::mem::take(&mut self.waiting).into_values().flatten() {
                 self.decide(page);
             }
@@ -324,7 +328,8 @@ impl<'a> Lookup<'a> {
 
     fn decide(&mut self, page: usize) {
         let (finding, views) = &mut self.pages[page];
-        match (Decision { source: self.source, views, reads_older: self.reads_older }).find() {
+        let reads_older = self.reading_older.contains(self.source.site_of(self.urls[page]));
+        match (Decision { source: self.source, views, reads_older }).find() {
             Ok(found) => *finding = found,
             Err(question) => self.waiting.entry(question).or_default().push(page),
         }

@@ -170,6 +170,10 @@ impl FactSource {
         FIRST_DAY..self.bounds[0]
     }
 
+    pub(super) fn site_of<'a>(&'a self, page_name: &'a str) -> &'a str {
+        split_page_name(&self.site, page_name).0
+    }
+
     /// Returns the questions for the readers of each day of a range, the latest first.
     pub(super) fn by_day(&self, range: Range<EventTime>) -> impl Iterator<Item = Question> {
         let parts = self
