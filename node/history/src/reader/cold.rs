@@ -169,7 +169,8 @@ impl Inner {
             if self.fetcher.reads_folder() { batch.with_max_gap(MAX_FOLDER_GAP_BYTES) } else { batch };
         // Not among the scans: fetches would wait for them.
         let (ranges, locating, mut batch) =
-            work::run(move || (batch.ranges(), batch.locating_ranges(), batch)).await;
+            work::run_sized(batch.index_bytes(), move || (batch.ranges(), batch.locating_ranges(), batch))
+                .await;
         let mut ranges = ranges?;
         let locating = locating?;
         let mut located_memory = budget.allowance.meter();

@@ -61,6 +61,11 @@ impl ColdBatch {
         Self { max_gap, ..self }
     }
 
+    /// Returns the size of the indexes that [`ranges`](Self::ranges) decodes. Those of small sites are not in the footer.
+    pub fn index_bytes(&self) -> usize {
+        self.sites.keys().map(|&site| self.footer.site(site).index.len()).sum()
+    }
+
     /// Returns the byte ranges to fetch, ascending. Merges ranges that are close to each other.
     ///
     /// # Errors

@@ -415,29 +415,35 @@ pub(super) struct SectionIndex {
 }
 
 /// Lists of entries, which grow as slices are added.
+#[derive(Default)]
 struct Lists {
     positions: HashMap<Chunk, usize, RandomState>,
     lengths: Vec<usize>,
 }
 
 impl Lists {
-    fn new(fields: usize) -> Self {
-        // Each field has keys, totals and sums. A table of small sites has a hundred indexes, and each map would be reallocated five times.
-        let positions = HashMap::with_capacity_and_hasher(3 * fields, RandomState::default());
-        Self { lengths: Vec::with_capacity(positions.capacity()), positions }
-    }
-
     /// Appends entries to the list of all chunks that are as long as this one.
     fn append(&mut self, chunk: Chunk, len: usize) -> Entries {
-        let list = *self.positions.entry(chunk).or_insert(self.lengths.len());
-        self.lengths.resize(self.lengths.len().max(list + 1), 0);
+        let list = self.first_list(chunk, 1);
+        self.append_to(list, len)
+    }
+
+    /// Appends entries to the list of each field. These lists are adjacent.
+    fn by_field(&mut self, part: FieldPart, keys: &[u32]) -> Vec<Entries> {
+        let first = self.first_list(Chunk::Field(0, part), keys.len());
+        (first..).zip(keys).map(|(list, &keys)| self.append_to(list, keys as usize)).collect()
+    }
+
+    fn first_list(&mut self, chunk: Chunk, lists: usize) -> usize {
+        let first = *self.positions.entry(chunk).or_insert(self.lengths.len());
+        self.lengths.resize(self.lengths.len().max(first + lists), 0);
+        first
+    }
+
+    fn append_to(&mut self, list: usize, len: usize) -> Entries {
         let start = self.lengths[list];
         self.lengths[list] = start.saturating_add(len);
         Entries { range: start..self.lengths[list], list }
-    }
-
-    fn by_field(&mut self, part: FieldPart, keys: &[u32]) -> Vec<Entries> {
-        (0..).zip(keys).map(|(field, &keys)| self.append(Chunk::Field(field, part), keys as usize)).collect()
     }
 
     fn place_summary(&mut self, summary: &SummaryMessage, fields: usize) -> Option<SummaryPlace> {
@@ -520,7 +526,7 @@ impl SectionIndex {
                 // The empty text takes no chunk.
                 slice.keys.push(slice.events.min(1));
             }
-            let mut lists = Lists::new(field_count(schema));
+            let mut lists = Lists::default();
             let slices = message.slices.iter().map(|slice| lists.place(slice, field_count(schema)));
             let slices = slices.collect::<Option<_>>()?;
             let summary = match &message.summary {
