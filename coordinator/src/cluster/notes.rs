@@ -5,10 +5,9 @@
 use crate::cluster::fanout::{Deadline, NodeFailure};
 use crate::cluster::peers::Peers;
 use crate::cluster::routing::{NO_NODES, Peer};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::time::Duration;
 use tidemark_model::cluster::member::Member;
-use tidemark_model::data::web::canonical::{is_site_list, listed_sites, site_name};
+use tidemark_model::data::web::canonical::{is_site_list, join_sites, listed_sites, site_name};
 use tidemark_model::owner::{Role, keeps_role};
 use tidemark_model::query::stories::goal::{SiteGoals, by_name};
 use tidemark_proto::v1::note_store_client::NoteStoreClient;
@@ -25,8 +24,6 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Room for the largest number of the largest links.
 const MAX_LINKS_BYTES: usize = 24 << 20;
-/// Sites whose goals a node reads at a time.
-const GOAL_CALLS: usize = 32;
 
 /// Applies the change of a request, if it has one, and returns all notes of its site.
 pub(crate) async fn exchange(peers: &Peers, request: v1::NotesRequest) -> Result<Vec<v1::Note>, ApiError> {
@@ -41,19 +38,26 @@ pub(crate) async fn exchange_goals(
     request: v1::GoalsRequest,
 ) -> Result<Vec<v1::Goal>, ApiError> {
     let reply = call(peers, "goals", request, |link, request| async move {
-        NoteStoreClient::new(link).exchange_goals(request).await
+        NoteStoreClient::new(link)
+            .max_decoding_message_size(MAX_MEMBER_MESSAGE_BYTES)
+            .exchange_goals(request)
+            .await
     });
     Ok(reply.await?.goals)
 }
 
 /// Returns the goals of these sites.
 pub(crate) async fn list_goals(peers: &Peers, sites: Vec<&str>) -> Result<SiteGoals, ApiError> {
-    let mut listing = Vec::new();
-    for site in sites {
-        let request = v1::GoalsRequest { site: site.to_owned(), ..v1::GoalsRequest::default() };
-        listing.push(async move { Ok((request.site.clone(), exchange_goals(peers, request).await?)) });
+    let mut found = SiteGoals::new();
+    if !sites.is_empty() {
+        let request = v1::GoalsRequest { site: join_sites(&sites), ..v1::GoalsRequest::default() };
+        for goal in exchange_goals(peers, request).await? {
+            found.entry(site_name(&goal.site).into_owned()).or_default().push(goal);
+        }
     }
-    stream::iter(listing).buffered(GOAL_CALLS).try_collect().await
+    let with_goals =
+        |site: &str| (site.to_owned(), found.get(&*site_name(site)).cloned().unwrap_or_default());
+    Ok(sites.into_iter().map(with_goals).collect())
 }
 
 /// Returns the goals of one site as they are, or those of a list [by name](by_name).

@@ -5,16 +5,19 @@
 //!   The steps and the new name of a goal are the exception: the last writer wins, and readers fetch goals again.
 //! * The paths are no [`ObjectPath`](crate::store::paths::ObjectPath)s, so garbage collection and verification of every version ignore them.
 
-use crate::store::{Store, StoreError};
+use crate::store::{ObjectInfo, Store, StoreError};
+use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message;
 use std::collections::{BTreeSet, HashMap};
-use tidemark_model::data::web::canonical::{lists_site, site_spellings};
+use tidemark_model::data::web::canonical::{listed_sites, lists_site, site_spellings};
 use tidemark_proto::v1::{Goal, Note, SharedLink};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// Objects that are read at the same time.
-const PARALLEL: usize = 32;
+/// Objects that are read at the same time. A list of sites can have thousands of goals, and its caller waits for four seconds.
+const PARALLEL: usize = 256;
+/// Folders that are listed one by one. For more of them, one list of all sites takes fewer requests.
+const FEW_FOLDERS: usize = 32;
 
 /// Kind of records.
 pub trait SiteRecord: Message + Default + Clone + 'static {
@@ -111,19 +114,25 @@ fn folder<R: SiteRecord>(site: &str) -> String {
     }
 }
 
-fn folders<R: SiteRecord>(site: &str) -> BTreeSet<String> {
-    let mut folders = BTreeSet::new();
-    for spelling in site_spellings(site) {
-        folders.insert(folder::<R>(&spelling));
+fn folders<R: SiteRecord>(sites: &str) -> BTreeSet<String> {
+    listed_sites(sites).flat_map(site_spellings).map(|spelling| folder::<R>(&spelling)).collect()
+}
+
+async fn list<R: SiteRecord>(store: &Store, sites: &str) -> Result<Vec<ObjectInfo>, StoreError> {
+    let folders = folders::<R>(sites);
+    if folders.len() <= FEW_FOLDERS {
+        return Ok(try_join_all(folders.iter().map(|folder| store.list(folder))).await?.concat());
     }
-    folders
+    let mut objects = store.list(R::FOLDER).await?;
+    objects.retain(|object| object.path.rsplit_once('/').is_some_and(|(folder, _)| folders.contains(folder)));
+    Ok(objects)
 }
 
 fn object_path<R: SiteRecord>(record: &R) -> String {
     format!("{}/{}", folder::<R>(record.site()), record.id())
 }
 
-/// Returns the records in the folder of a site, in any order. Reads only the objects that `cached` lacks, and skips damaged ones.
+/// Returns the records in the folder of a site, or in those of a list, in any order. Reads only the objects that `cached` lacks, and skips damaged ones.
 ///
 /// # Errors
 /// See [`StoreError`].
@@ -131,12 +140,10 @@ pub async fn read<R: SiteRecord>(store: &Store, site: &str, cached: &[R]) -> Res
     let cached: HashMap<&str, &R> = cached.iter().map(|record| (record.id(), record)).collect();
     let mut records = Vec::new();
     let mut reads = Vec::new();
-    for folder in folders::<R>(site) {
-        for object in store.list(&folder).await? {
-            match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
-                Some(&record) if !R::IS_MUTABLE => records.push(record.clone()),
-                _ => reads.push(read_one::<R>(store, object.path)),
-            }
+    for object in list::<R>(store, site).await? {
+        match object.path.rsplit('/').next().and_then(|id| cached.get(id)) {
+            Some(&record) if !R::IS_MUTABLE => records.push(record.clone()),
+            _ => reads.push(read_one::<R>(store, object.path)),
         }
     }
     let fetched: Vec<Option<R>> = stream::iter(reads).buffer_unordered(PARALLEL).try_collect().await?;

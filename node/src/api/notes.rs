@@ -79,8 +79,9 @@ impl v1::note_store_server::NoteStore for NoteService {
         request: Request<v1::GoalsRequest>,
     ) -> Result<Response<v1::GoalsReply>, Status> {
         let v1::GoalsRequest { site, add, delete } = request.into_inner();
-        let changed_site = (add.is_some() || delete.is_some()).then(|| site.clone());
-        let mut goals = self.apply(&self.goals, RecordRequest { site, add, delete }).await?;
+        let request = RecordRequest { site, add, delete };
+        let changed_site = request.is_change().then(|| request.site.clone());
+        let mut goals = self.apply(&self.goals, request).await?;
         for goal in &mut goals {
             goal.name = current_name(goal).to_owned();
             goal.new_name.clear();

@@ -8,7 +8,7 @@ use tidemark_history::site_records::{self, SiteRecord};
 use tidemark_history::store::{Store, StoreError};
 use tidemark_model::data::excerpt::quoted;
 use tidemark_model::data::time::EventTime;
-use tidemark_model::data::web::canonical::listed_sites;
+use tidemark_model::data::web::canonical::{is_site_list, listed_sites, lists_site};
 use tidemark_proto::v1;
 use tokio::time::Instant;
 use tonic::Status;
@@ -126,9 +126,17 @@ pub(super) struct RecordRequest<R> {
     pub(super) delete: Option<String>,
 }
 
-/// Records of one kind, by folder.
+impl<R> RecordRequest<R> {
+    pub(super) const fn is_change(&self) -> bool {
+        self.add.is_some() || self.delete.is_some()
+    }
+}
+
+/// Records of one kind, by folder or by list of sites.
 #[derive(Default)]
-pub(super) struct RecordCache<R>(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<CachedFolder<R>>>>>);
+pub(super) struct RecordCache<R>(Arc<Mutex<Folders<R>>>);
+
+type Folders<R> = BTreeMap<String, Arc<tokio::sync::Mutex<CachedFolder<R>>>>;
 
 #[derive(Default)]
 struct CachedFolder<R> {
@@ -145,30 +153,49 @@ impl<R: RecordRules> RecordCache<R> {
         now: EventTime,
     ) -> Result<Vec<R>, Status> {
         let mut folder = self.folder(&request.site).lock_owned().await;
+        let changed_site = request.is_change().then(|| request.site.clone());
+        let folders = Arc::clone(&self.0);
         // A task of its own fills the cache even if the caller stops waiting for a slow store.
-        let exchange = tokio::spawn(async move { folder.exchange(&store, request, now).await });
+        let exchange = tokio::spawn(async move {
+            let records = folder.exchange(&store, request, now).await;
+            if let Some(site) = changed_site {
+                folders.lock().retain(|sites, _| !(is_site_list(sites) && lists_site(sites, &site)));
+            }
+            records
+        });
         exchange.await.map_err(|error| Status::internal(error.to_string()))?
     }
 
     fn folder(&self, site: &str) -> Arc<tokio::sync::Mutex<CachedFolder<R>>> {
         let key = if R::HAS_SITE_FOLDERS { site } else { "" };
         let mut folders = self.0.lock();
-        if folders.len() >= MAX_CACHED_FOLDERS && !folders.contains_key(key) {
-            folders.pop_first();
+        if !folders.contains_key(key) {
+            // Outdated lists must not wait for their eviction, because each can have the records of thousands of sites.
+            folders.retain(|sites, folder| {
+                !(is_site_list(sites) && folder.try_lock().is_ok_and(|folder| folder.is_outdated()))
+            });
+            if folders.len() >= MAX_CACHED_FOLDERS {
+                folders.pop_first();
+            }
         }
         Arc::clone(folders.entry(key.to_owned()).or_default())
     }
 }
 
 impl<R: RecordRules> CachedFolder<R> {
+    fn is_outdated(&self) -> bool {
+        self.listed_at.is_none_or(|at| at.elapsed() >= CACHE_TTL)
+    }
+
     async fn exchange(
         &mut self,
         store: &Store,
         request: RecordRequest<R>,
         now: EventTime,
     ) -> Result<Vec<R>, Status> {
+        let must_read = request.is_change() || self.is_outdated();
         let RecordRequest { site, add, delete } = request;
-        if add.is_some() || delete.is_some() || self.listed_at.is_none_or(|at| at.elapsed() >= CACHE_TTL) {
+        if must_read {
             self.records = site_records::read(store, &site, &self.records).await.map_err(unavailable)?;
             self.listed_at = Some(Instant::now());
         }
