@@ -44,7 +44,13 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
         sites = sites::passing(sites, query)?;
     }
     let goals = asker.once(&format!("goals of {sites:?}"), fetch_goals(asker, &sites)).await?;
-    let parts = asked.parts(&goals, asker.schema())?;
+    let mut parts = asked.parts(&goals, asker.schema())?;
+    // Each part takes a query. An empty answer still needs one, for its columns and facts.
+    let may_have_rows =
+        |part: &GoalPart<'_>| listed_sites(&part.sites).any(|site| sites::passes(site, query));
+    if parts.iter().any(may_have_rows) {
+        parts.retain(may_have_rows);
+    }
     let goal = parts[0].goal;
     if is_funnel(&plan.wire) {
         return Box::pin(funnel::answer(asker, query, &asked, goal)).await;

@@ -51,11 +51,13 @@ pub(super) async fn all(asker: &Asker, query: &Query) -> Result<BTreeSet<String>
     Ok(sites)
 }
 
+pub(super) fn passes(site: &str, query: &Query) -> bool {
+    query.filters.iter().all(|filter| filter.field != Field::Site || filter.predicate.passes(site))
+}
+
 /// Returns the sites that pass the filters of a query.
 pub(super) fn passing(mut sites: BTreeSet<String>, query: &Query) -> Result<BTreeSet<String>, AnswerError> {
-    for filter in query.filters.iter().filter(|filter| filter.field == Field::Site) {
-        sites.retain(|site| filter.predicate.passes(site));
-    }
+    sites.retain(|site| passes(site, query));
     if sites.len() > MAX_LISTED_SITES {
         let message = format!("has over {MAX_LISTED_SITES} sites to ask one by one: list some of them");
         return Err(QueryError::new("site", message).into());

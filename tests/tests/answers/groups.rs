@@ -197,6 +197,52 @@ async fn each_site_has_its_verdict_its_reason_and_its_top_story() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_has_a_reason_for_a_goal_that_another_site_names() {
+    let cluster = start().await;
+    let mut subscriptions = events("subscribe", "/join", 200, 1, &json!({ "visit_source": "forum" }));
+    for days_ago in [1, 8, 15, 22, 23] {
+        subscriptions.extend(events("subscribe", "/join", 30, days_ago, &json!({ "visit_source": "post" })));
+    }
+    post(&cluster, &on_site("b.example", subscriptions)).await;
+    let goals = listed(&cluster, "/v1/goals?site=a.example").await;
+    for goal in ["goal=Paid".to_owned(), format!("goal.id={}", goals["goals"][0]["id"].as_str().unwrap())] {
+        let answer = ask(&cluster, &format!("filter={goal}&groupBy=site&versus=usual:why")).await;
+        let why = &answer["facts"]["why"][0];
+        assert_eq!(why["site"], "b.example", "{answer}");
+        assert!(why["text"].as_str().unwrap().contains("forum"), "{answer}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_of_sites_has_only_their_goals_and_shows_a_change_at_once() {
+    let cluster = Cluster::start(1, 2, noon(), quick).await;
+    cluster.until_history_is_read().await;
+    let add = async |site: &str, name: &str| {
+        let goal = json!({ "name": name, "kind": "signup" }).to_string();
+        assert_eq!(cluster.http.post(&format!("/v1/goals?site={site}"), goal).await.0, 200);
+    };
+    for site in ["0.example", "0.example.org", "1.example"] {
+        post(&cluster, &on_site(site, story("/storm", "search", 1, 0))).await;
+    }
+    add("0.example", "First").await;
+    add("0.example.org", "Foreign").await;
+    // A node lists the folders of few sites one by one, and those of many together.
+    for count in [2, 40] {
+        let sites = Vec::from_iter((0..count).map(|number| format!("{number}.example")));
+        let goals = async || listed(&cluster, &format!("/v1/goals?site={}", sites.join("+"))).await;
+        let names = |goals: &Value| {
+            Value::from_iter(goals["goals"].as_array().unwrap().iter().map(|goal| goal["name"].clone()))
+        };
+        assert_eq!(names(&goals().await), json!(["First"]));
+        add("1.example", "Second").await;
+        let both = goals().await;
+        assert_eq!(names(&both), json!(["First", "Second"]));
+        delete(&cluster, "/v1/goals?site=1.example", &both["goals"][1]["id"]).await;
+        assert_eq!(names(&goals().await), json!(["First"]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_story_is_judged_within_its_own_site() {
     let cluster = start().await;
     // The same story has 30 readers on a site whose stories have 3, and on one whose stories have 300.

@@ -25,7 +25,7 @@ use crate::data::frames::cardinality::OTHER;
 use crate::data::time::{EventTime, Granularity};
 use crate::data::web::visits::VISIT_ENTRY;
 use crate::query::condition::filter_by;
-use crate::query::stories::goal::has_goal;
+use crate::query::stories::goal::{has_goal, names_goal};
 use crate::query::stories::sites::narrowed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -35,6 +35,7 @@ use tidemark_proto::v1;
 const SOURCES: [&str; 3] = ["visit_source", "source", "referrer"];
 const COUNTRY: &str = "country";
 const DEVICE: &str = "device";
+const SITE: &str = "site";
 const URL: &str = "url";
 
 /// Rows of a list. A value beyond them has under a hundredth of the count, and a culprit needs a tenth.
@@ -62,6 +63,8 @@ const MISSED_LUMPS: f64 = 5.0;
 #[derive(Debug)]
 pub struct Unusual<'a> {
     period: &'a Period<'a>,
+    /// The site of its row, or the sites of a total.
+    pub site: String,
     /// The query for this count alone.
     pub total: v1::Query,
     count: f64,
@@ -105,7 +108,7 @@ pub fn unusual_sites<'c>(counts: &'c [Unusual<'_>]) -> Vec<&'c str> {
     let mut counts = Vec::from_iter(counts);
     counts.sort_by(|a, b| b.difference().abs().total_cmp(&a.difference().abs()));
     let mut seen = BTreeSet::new();
-    counts.into_iter().map(|count| count.total.site.as_str()).filter(|site| seen.insert(*site)).collect()
+    counts.into_iter().map(|count| count.site.as_str()).filter(|site| seen.insert(*site)).collect()
 }
 
 impl<'a> Unusual<'a> {
@@ -140,12 +143,18 @@ impl<'a> Unusual<'a> {
         by_distance.sort_by(|a, b| a.0.total_cmp(&b.0));
         let mut own = period.own_query();
         if let [site] = &group[..] {
-            own = narrowed(&own, site, &period.query.calendar);
             // The site has passed these filters, which may list hundreds of others.
-            own.filters.retain(|filter| filter.dimension != "site");
+            own.filters.retain(|filter| filter.dimension != SITE);
+            if names_goal(&own, period.schema) {
+                // The id or the spelling may be that of another site's goal.
+                own.filters.push(filter_by(SITE, [site]));
+            } else {
+                own = narrowed(&own, site, &period.query.calendar);
+            }
         }
         Some(Self {
             period,
+            site: group.first().unwrap_or(&own.site).clone(),
             total: v1::Query {
                 group_by: Vec::new(),
                 measures: vec![measure.name.clone()],
@@ -321,7 +330,9 @@ impl<'a> Unusual<'a> {
     /// Returns the queries for the count in that silence, and those for all views of the site.
     pub fn silence_queries(&self, since: EventTime) -> [Vec<v1::Query>; 2] {
         let measures = vec![traffic_measure(self.period.schema).to_owned()];
-        [self.total.clone(), v1::Query { measures, filters: Vec::new(), ..self.total.clone() }].map(|query| {
+        let mut views = v1::Query { measures, ..self.total.clone() };
+        views.filters.retain(|filter| filter.dimension == SITE);
+        [self.total.clone(), views].map(|query| {
             let earlier =
                 self.weeks.iter().map(|week| self.period.shift(since, week.weeks_ago)..week.range.end);
             std::iter::once(since..self.period.query.to)

@@ -46,13 +46,13 @@ pub(super) async fn explain(
     }
     let mut explained = Vec::new();
     for site in sites.into_iter().take(MAX_EXPLAINED_SITES) {
-        explained.extend(counts.iter().filter(|count| count.total.site == site));
+        explained.extend(counts.iter().filter(|count| count.site == site));
     }
     // A link shows only names that have views.
     explained.retain(|count| count.counts_views() || !asker.job().is_for_link());
     let reasons = in_turns(explained.iter().map(|count| find_or_reuse(asker, query, count))).await?;
     for (count, reason) in explained.into_iter().zip(reasons) {
-        let site = (!query.group_by.is_empty()).then_some(&count.total.site);
+        let site = (!query.group_by.is_empty()).then_some(&count.site);
         match &*reason {
             Ok(why) => facts.why.push(v1::Why { site: site.cloned().unwrap_or_default(), ..why.clone() }),
             Err(unknown) => {
@@ -73,7 +73,7 @@ async fn find_or_reuse(
     query: &Query,
     unusual: &Unusual<'_>,
 ) -> Result<Arc<Result<v1::Why, Unknown>>, AnswerError> {
-    let site = if query.group_by.is_empty() { query.site.only() } else { Some(unusual.total.site.as_str()) };
+    let site = if query.group_by.is_empty() { query.site.only() } else { Some(unusual.site.as_str()) };
     let name = format!("why from {} {} {:?}", query.from, unusual.has_fallen(), unusual.total);
     let finding = Box::pin(async {
         // The usual grows with time, so a reason does not last as long as the events of its range.

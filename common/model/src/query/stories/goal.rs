@@ -94,6 +94,11 @@ pub fn has_goal(query: &v1::Query, schema: &Schema) -> bool {
         || query.measures.iter().any(|name| goal_measures(name, schema).next().is_some())
 }
 
+/// Returns true if a query names its goal by name or id. In a list of sites, each site then counts its own goal of that name.
+pub(crate) fn names_goal(query: &v1::Query, schema: &Schema) -> bool {
+    query.filters.iter().any(|filter| is_goal_filter(filter, schema) && filter.dimension != BY_POSITION)
+}
+
 /// Returns the goal's measures in a name, which may be a ratio.
 pub(super) fn goal_measures(name: &str, schema: &Schema) -> impl Iterator<Item = GoalMeasure> {
     let (sum, per) = split_ratio(name).unwrap_or((name, ""));
