@@ -35,22 +35,30 @@ pub(super) fn answer<'a>(asker: &'a Asker, plan: &'a Plan) -> BoxFuture<'a, Resu
             return select_and_regroup(asker, (*plan.wire).clone(), &plan.query).await;
         };
         let mut answer = select_and_regroup(asker, labels.rows.clone(), &plan.query).await?;
-        add_labels(asker, &plan.query, &labels, &mut answer).await?;
+        add_labels(asker, &plan.query, &labels, BTreeSet::new(), &mut answer).await?;
         Ok(answer)
     })
 }
 
-/// Adds the labels of a query to the answer for its rows.
+/// Adds the labels of a query to the answer for its rows. `sites` may have some without rows. They keep the lists of sites, and so the cached
+/// facts, the same for all such queries.
 pub(super) async fn add_labels(
     asker: &Asker,
     query: &Query,
     labels: &Labels,
+    sites: BTreeSet<String>,
     answer: &mut v1::Answer,
 ) -> Result<(), AnswerError> {
     let lookup = match query.site.only() {
         Some(site) => Lookup::default()
             .with(site, facts::for_list(asker, site, &labels.urls(answer), &labels.facts()).await?),
-        None => Lookup::run(asker, labels.pages(answer)).await?,
+        None => {
+            let mut wanted = labels.pages(answer);
+            for site in sites {
+                wanted.urls.entry(site).or_default();
+            }
+            Lookup::run(asker, wanted).await?
+        }
     };
     labels.insert(answer, &lookup.pages, &|bytes| asker.reserve(bytes))?;
     for gap in &lookup.gaps {

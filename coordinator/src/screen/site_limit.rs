@@ -17,6 +17,8 @@ use tidemark_proto::v1;
 const SITE: &str = "site";
 /// Rows of a query for each row that is wanted. More rows finish more sites at once.
 const ROWS_PER_SHARE: usize = 2;
+/// Fewest rows of a query for each site. They cost less than another read of the site.
+const MIN_SITE_ROWS: usize = 20;
 
 /// Answers a query that may have a limit for each site.
 pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError> {
@@ -55,7 +57,7 @@ async fn ask_each(asker: &Asker, plan: &Plan) -> Result<v1::Answer, AnswerError>
     let answers = in_turns(parts.map(|sites| ask_sites(asker, &rows_plan, sites))).await?;
     let mut answer = sum(&rows, &Vec::from_iter(answers.into_iter().flatten()));
     if let Some(labels) = labels {
-        pages::add_labels(asker, &plan.query, &labels, &mut answer).await?;
+        pages::add_labels(asker, &plan.query, &labels, sites, &mut answer).await?;
     }
     Ok(answer)
 }
@@ -75,7 +77,7 @@ async fn ask_sites(asker: &Asker, plan: &Plan, sites: &[&str]) -> Result<Vec<v1:
     let mut waiting = vec![(sites.to_vec(), false)];
     while let Some((sites, is_counted)) = waiting.pop() {
         // With this many rows, at least one site has its share.
-        let limit = (ROWS_PER_SHARE * per_site * sites.len()).min(MAX_LIMIT) as u32;
+        let limit = ((ROWS_PER_SHARE * per_site).max(MIN_SITE_ROWS) * sites.len()).min(MAX_LIMIT) as u32;
         let query = v1::Query { limit, limit_per_site: 0, ..plan.for_sites(&join_sites(&sites)) };
         let mut answer = match Box::pin(usual::answer(asker, &asker.plan(&query)?)).await {
             Err(error) if error.is_too_large() && sites.len() > 1 => {

@@ -121,6 +121,13 @@ async fn each_of_many_sites_has_its_own_first_pages_and_headlines() {
     for (seed, site) in (0..).zip(&sites) {
         post(&cluster, &stated_views(site, seed, day)).await;
     }
+    // These pages fill the first answer for all sites, so the smallest ones are asked again.
+    let time = day.to_string();
+    let archive = (0..1_500).map(|view| {
+        let url = format!("/archive/{}", view / 3);
+        json!({ "site": "18.example", "url": url, "time": time, "dimensions": { "title": "18.example archive" } })
+    });
+    post(&cluster, &Vec::from_iter(archive)).await;
     cluster.set_records_of_sites([("19.example", moved("19.example", "/0", "/1"))].into()).await;
 
     let check = async |cluster: &Cluster, _| {
