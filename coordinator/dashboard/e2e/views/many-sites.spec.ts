@@ -74,6 +74,29 @@ test("Sites has no row for a site beyond its limit, and tells how to reach that 
   await expect(page.getByTestId("untold")).toContainText("Imported days are not included here.");
 });
 
+test("the top story of a site is not its homepage or a section, in any range", async ({ page }) => {
+  const few = await TestCluster.single(...AT_NOON);
+  const read = (site: string, url: string, count: number, dimensions: Record<string, string>): Event[] =>
+    views(site, 0, count).map((view) => ({ ...view, url, dimensions }));
+  try {
+    await few.send([
+      ...read("paper.example", "/", 9, { title: "Paper" }),
+      ...read("paper.example", "/sport", 7, { title: "Sport" }),
+      ...read("paper.example", "/derby", 5, { title: "Derby", published_at: "2026-01-01" }),
+      ...read("paper.example", "/storm", 3, { title: "Storm", published_at: "2026-01-01" }),
+      ...read("shop.example", "/", 6, { title: "Shop" }),
+      ...read("shop.example", "/kettle", 4, { title: "Kettle" }),
+      ...read("shop.example", "/pan", 2, { title: "Pan" }),
+    ]);
+    for (const range of ["today", "7d"]) {
+      await page.goto(few.url(`/?view=sites&range=${range}`));
+      await expect(page.getByTestId("top-story"), range).toHaveText(["Derby", "Kettle"]);
+    }
+  } finally {
+    await few.end();
+  }
+});
+
 test("a site without views in the range keeps its row and trend if all totals are known", async ({ page }) => {
   await page.goto(cluster.url(`/?view=sites&range=${localDate(3)}..${localDate(3)}`));
   await expect(page.getByTestId("site-row")).toHaveCount(355);

@@ -4,15 +4,17 @@ import { type Entry, entries, groupRows, number, text } from "../../answers/answ
 import { ifComplete } from "../../answers/completeness";
 import type { Why } from "../../gen/tidemark/v1/query_pb";
 import type { Answer, Answers, Queries, Query } from "../../live";
-import { type Scope, countOf, filtersOf, hasActive } from "../../queries";
+import { type Scope, countOf, filtersOf, hasActive, withFilters } from "../../queries";
 import { CONVERSIONS, siteGoalQuery } from "../../queries/goals";
 import { type Byline, type Page, pageColumns, pageOf, readByline } from "../../queries/pages";
 import { type Standing, WHY, canHaveUsual, readStanding, versusUsual } from "../../queries/usual";
 import { readingMeasure } from "../../state/schema";
 import { ALL_SITES, MAX_SITES, forSitesInTotals } from "./limits";
 
-/** Pages of a site among which its top story is found. The others are its homepage and sections. */
+/** Pages of a site among which its top story is found. The others are its sections. */
 const CANDIDATES = 10;
+/** Ranges whose events tell the top story at less cost than the facts of all candidates. Others need stored totals. */
+const LAST_DAYS = ["today", "yesterday", "24h"];
 /** Interval of the columns for which the coordinator asks each site by itself. */
 const BY_SITE_MS = 30_000;
 
@@ -23,11 +25,10 @@ export function siteQueries(scope: Scope): Queries & { totals: Query } {
   const whole = { ...all, from: range.from, to: range.to, measures: [count] };
   const visitors = audience === "people" && schema.measures.has("visitors") ? ["visitors"] : [];
   const beside = { everyMs: BY_SITE_MS, isLate: true, isOptional: true };
-  const pages = { ...whole, ...beside, groupBy: pageColumns(scope, ["title", "published_at"]) };
   const queries: Queries & { totals: Query } = {
     totals: { ...whole, granularity: "all", measures: [count, ...visitors], limit: MAX_SITES },
     steps: forSitesInTotals({ ...whole, granularity: range.granularity }),
-    pages: { ...forSitesInTotals(pages), limitPerSite: CANDIDATES, limit: CANDIDATES * MAX_SITES },
+    ...candidateQueries(scope, { ...whole, ...beside }),
   };
   if (hasActive(scope))
     queries["active"] = { ...all, from: "-5m", to: "now", granularity: "all", measures: [readingMeasure(schema)] };
@@ -37,6 +38,18 @@ export function siteQueries(scope: Scope): Queries & { totals: Query } {
   const goal = siteGoalQuery(scope);
   if (goal) queries["goal"] = forSitesInTotals({ ...goal, ...beside, groupBy: ["site"] });
   return queries;
+}
+
+/** Returns the queries for the pages that may be the top story of a site. */
+function candidateQueries(scope: Scope, whole: Query): Queries {
+  const { range, audience, schema } = scope;
+  const all = forSitesInTotals({ ...whole, groupBy: pageColumns(scope, ["title", "published_at"]) });
+  const pages = withFilters(all, { dimension: "url", notIn: ["/"] });
+  // Only the views of people state their time of publication.
+  if (!LAST_DAYS.includes(range.name) || audience !== "people" || !schema.dimensions.includes("published_at"))
+    return { pages: { ...pages, limitPerSite: CANDIDATES, limit: CANDIDATES * MAX_SITES } };
+  const stories = withFilters(pages, { dimension: "published_at", notIn: [""] });
+  return { pages: { ...pages, limitPerSite: 1 }, stories: { ...stories, limitPerSite: 1 } };
 }
 
 /** Numbers of a site beside its views. */
@@ -50,15 +63,19 @@ export interface SiteDetails {
   story: (Page & Byline) | undefined;
 }
 
-export function readDetails({ active, usual, goal, pages }: Answers, scope: Scope): (site: string) => SiteDetails {
+export function readDetails(
+  { active, usual, goal, pages, stories }: Answers,
+  scope: Scope,
+): (site: string) => SiteDetails {
   const count = countOf(scope);
-  const [readers, standings, conversions, candidates] = [active, usual, ifComplete(goal), pages].map(bySite);
+  const [readers, standings, conversions] = [active, usual, ifComplete(goal)].map(bySite);
+  const candidates = groupRows([pages, stories].flatMap(entries), (row) => text(row, "site"));
   return (site) => ({
     readers: active ? (number(readers?.get(site)?.[0]?.[readingMeasure(scope.schema)]) ?? 0) : null,
     standing: readStanding(standings?.get(site)?.[0], count),
     reason: usual?.facts?.why.find((why) => why.site === site),
     conversions: number(conversions?.get(site)?.[0]?.[CONVERSIONS]),
-    story: topStory((candidates?.get(site) ?? []).filter((row) => row[count])),
+    story: topStory((candidates.get(site) ?? []).filter((row) => row[count])),
   });
 }
 
@@ -69,5 +86,5 @@ function bySite(answer: Answer | undefined): Map<string, Entry[]> {
 /** A site without stories, such as a shop, has its first page after the homepage. */
 function topStory(rows: Entry[]): (Page & Byline) | undefined {
   const pages = rows.map((row) => ({ ...pageOf(row), ...readByline(row) }));
-  return pages.find(({ published }) => published !== undefined) ?? pages.find(({ url }) => url !== "/");
+  return pages.find(({ published }) => published !== undefined) ?? pages[0];
 }
