@@ -14,7 +14,7 @@ from typing import Any
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
 from bench import measure
-from bench.measure import cpu_seconds, positive
+from bench.measure import cpu_seconds, positive, until_idle
 from nodes import SingleNode, fetch
 
 VIEWS = pathlib.Path(__file__).resolve().parents[2] / "docs" / "views.md"
@@ -61,11 +61,13 @@ def table(start: str, end: str) -> list[Query]:
     """Returns the request of the view Sites."""
     day = {"site": "*", "from": start, "to": end, "groupBy": ["site"], "measures": ["views"], "limit": 10_000}
     listed = {"dimension": "site", "rowsOf": {"query": 0}}
-    pages = ["site", "url", "url.title", "url.published_at"]
+    first_page = day | {"groupBy": ["site", "url", "url.title", "url.published_at"], "limitPerSite": 1, "limit": 300}
+    pages = [listed, {"dimension": "url", "notIn": ["/"]}]
     return [
         day | {"measures": ["views", "visitors"], "limit": 300},
         day | {"granularity": "1h", "filters": [listed], "limit": 300},
-        day | {"groupBy": pages, "filters": [listed], "limitPerSite": 10, "limit": 3_000},
+        first_page | {"filters": pages},
+        first_page | {"filters": [*pages, {"dimension": "published_at", "notIn": [""]}]},
         day | {"from": "-5m", "to": "now", "measures": ["active"]},
         day | {"versus": "week"},
         day | {"versus": "usual:why"},
@@ -90,6 +92,8 @@ def first_and_again(program: pathlib.Path, folder: pathlib.Path, screens: list[l
         seconds = []
         for _ in range(2):
             send(program, node, "--rate", 1_000, "--for", "2s", "--seed", next(SEEDS))
+            # After its start, a node loads the last day into memory, and looks for garbage in the store.
+            until_idle(node.pid, 0.5)
             seconds.append(cost(node, screens))
         return seconds
 

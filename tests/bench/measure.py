@@ -16,6 +16,14 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def until_idle(pid: int, seconds: float) -> None:
+    """Waits for a time of this length in which a process uses at most a thirtieth of a core."""
+    before = -1.0
+    while (now := cpu_seconds(pid)) - before > seconds / 30:
+        before = now
+        time.sleep(seconds)
+
+
 def proc_number(path: str, name: str) -> int:
     """Returns the number in a line like `name: 12` of a file in /proc."""
     return int(re.findall(rf"^{name}:\s+(\d+)", pathlib.Path("/proc", path).read_text(), re.MULTILINE)[0])

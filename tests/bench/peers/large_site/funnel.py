@@ -11,10 +11,10 @@ from typing import Any, NamedTuple
 
 from chdb import session
 
-from bench.measure import cpu_seconds, machine, print_table, ratios, report, spread
+from bench.measure import cpu_seconds, machine, print_table, ratios, report, spread, until_idle
 from bench.peers.large_site import cards
 from bench.peers.large_site.newspaper import DAY, HOUR, SITE
-from bench.peers.large_site.screens import MERGE_SECONDS, post, send, until_idle
+from bench.peers.large_site.screens import MERGE_SECONDS, post, send
 from bench.peers.node import NodeProcess, rfc3339
 
 # Any story, and then one of a tenth of the stories.
@@ -41,7 +41,7 @@ def store_in_tidemark(program: pathlib.Path, folder: pathlib.Path, day: int, per
             send(node, start, start + HOUR, per_day)
         post(node.process.port, f"/v1/goals?site={SITE}", GOAL)
         node.settle()
-        until_idle(node, MERGE_SECONDS)
+        until_idle(node.pid, MERGE_SECONDS)
 
 
 def store_in_clickhouse(folder: pathlib.Path, day: int, per_day: int) -> None:
@@ -60,7 +60,7 @@ def ask_tidemark(program: pathlib.Path, folder: pathlib.Path, day: int) -> Funne
         "measures": ["visitors"],
     }
     with contextlib.closing(NodeProcess(program, folder, ["--query-timeout", "5min"])) as node:
-        until_idle(node, 2)
+        until_idle(node.pid, 2)
         before = cpu_seconds(node.pid)
         answer = post(node.process.port, "/v1/query", query)
         seconds = cpu_seconds(node.pid) - before

@@ -9,7 +9,7 @@ import time
 import urllib.request
 
 from bench import cluster
-from bench.measure import cpu_seconds, machine, number, print_table, report
+from bench.measure import cpu_seconds, machine, number, print_table, report, until_idle
 from bench.peers.blocks import BlockMaker, unpack
 from bench.peers.large_site import cards, newspaper
 from bench.peers.large_site.newspaper import HOUR, SITE
@@ -28,19 +28,12 @@ def send(node: NodeProcess, start: int, end: int, per_day: int) -> None:
     node.send(blocks)
 
 
-def until_idle(node: NodeProcess, seconds: int) -> None:
-    before = -1.0
-    while (now := cpu_seconds(node.pid)) - before > seconds / 30:
-        before = now
-        time.sleep(seconds)
-
-
 def catch_up(node: NodeProcess, sent: int, per_day: int) -> int:
     """Sends the events since `sent`, and returns their end when the node is idle."""
     now = int(time.time())
     for start in range(sent, now, HOUR):
         send(node, start, min(start + HOUR, now), per_day)
-    until_idle(node, MERGE_SECONDS if now - sent > HOUR else 2)
+    until_idle(node.pid, MERGE_SECONDS if now - sent > HOUR else 2)
     return now
 
 
@@ -70,7 +63,7 @@ def measure(program: pathlib.Path, folder: pathlib.Path, now: int, per_day: int)
         for start in newspaper.earlier_hours(now):
             send(node, start, start + HOUR, per_day)
         node.settle()
-        until_idle(node, MERGE_SECONDS)
+        until_idle(node.pid, MERGE_SECONDS)
     seconds, story = {}, newspaper.top_story(now)
     with contextlib.closing(NodeProcess(program, folder, ["--query-timeout", "5min", "--settle", "1s"])) as node:
         sent = catch_up(node, now - 25 * HOUR, per_day)
@@ -120,7 +113,7 @@ def print_screens(title: str, columns: dict[str, dict[str, float]]) -> None:
 def compare_clusters(program: pathlib.Path, folder: pathlib.Path, story: str) -> None:
     """Merges the ended hours first: the commits of a single node have all shards, so each of three nodes would read them."""
     with contextlib.closing(NodeProcess(program, folder, ["--compact-after", "0s"])) as node:
-        until_idle(node, MERGE_SECONDS)
+        until_idle(node.pid, MERGE_SECONDS)
     columns = {f"a cluster of {nodes}": read_megabytes([program] * nodes, folder / "data" / "history", story) for nodes in (1, 3)}
     print_screens("MB that nodes read from the store after a start", columns)
 
