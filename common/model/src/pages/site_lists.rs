@@ -15,6 +15,8 @@ const FEW_SITES: usize = 16;
 const FEW_PAGES: usize = 32;
 /// Most sites of a list, on average. Each site is searched for the URLs of all others.
 const SITES_A_LIST: usize = 32;
+/// The same if no site has a second page. Each list reads the tables that all sites share, so fewer lists cost less.
+const SINGLE_PAGES_A_LIST: usize = 128;
 
 /// Divides sites into the lists that share a lookup, given the number of pages of each. The sites of a list have the same days.
 ///
@@ -31,7 +33,8 @@ pub fn site_lists<'a>(
         lists.extend(small.iter().map(|&(site, _)| site.to_owned()));
         return lists;
     }
-    let count = small.len().div_ceil(SITES_A_LIST).next_power_of_two() as u64;
+    let size = if small.iter().all(|&(_, pages)| pages <= 1) { SINGLE_PAGES_A_LIST } else { SITES_A_LIST };
+    let count = small.len().div_ceil(size).next_power_of_two() as u64;
     let mut shared: BTreeMap<(String, u64), Vec<&str>> = BTreeMap::new();
     for (site, _) in small {
         shared
@@ -40,7 +43,7 @@ pub fn site_lists<'a>(
             .push(site);
     }
     // The hashes of chosen names may collide.
-    lists.extend(shared.values().flat_map(|sites| sites.chunks(2 * SITES_A_LIST)).map(join_sites));
+    lists.extend(shared.values().flat_map(|sites| sites.chunks(2 * size)).map(join_sites));
     lists
 }
 
@@ -72,6 +75,11 @@ mod tests {
         assert_eq!(lists(FEW_SITES, 1, &calendars).len(), FEW_SITES);
         assert_eq!(lists(FEW_SITES + 1, FEW_PAGES, &calendars).len(), 1);
         assert_eq!(lists(FEW_SITES + 1, FEW_PAGES + 1, &calendars).len(), FEW_SITES + 1);
+    }
+
+    #[test]
+    fn sites_with_one_page_each_share_fewer_lists() {
+        assert_eq!([1, 2].map(|pages| lists(300, pages, &SiteCalendars::default()).len()), [4, 16]);
     }
 
     #[test]
