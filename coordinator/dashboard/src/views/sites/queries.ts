@@ -14,7 +14,7 @@ import { ALL_SITES, MAX_SITES, forSitesInTotals } from "./limits";
 /** Pages of a site among which its top story is found. The others are its sections. */
 const CANDIDATES = 10;
 /** Ranges whose events tell the top story at less cost than the facts of all candidates. Others need stored totals. */
-const LAST_DAYS = ["today", "yesterday", "24h"];
+const LAST_DAYS = ["30m", "1h", "6h", "24h", "today", "yesterday"];
 /** Interval of the columns for which the coordinator asks each site by itself. */
 const BY_SITE_MS = 30_000;
 
@@ -40,14 +40,16 @@ export function siteQueries(scope: Scope): Queries & { totals: Query } {
   return queries;
 }
 
+/** Only the views of people state their time of publication. */
+function asksForStories({ range, audience, schema }: Scope): boolean {
+  return LAST_DAYS.includes(range.name) && audience === "people" && schema.dimensions.includes("published_at");
+}
+
 /** Returns the queries for the pages that may be the top story of a site. */
 function candidateQueries(scope: Scope, whole: Query): Queries {
-  const { range, audience, schema } = scope;
   const all = forSitesInTotals({ ...whole, groupBy: pageColumns(scope, ["title", "published_at"]) });
   const pages = withFilters(all, { dimension: "url", notIn: ["/"] });
-  // Only the views of people state their time of publication.
-  if (!LAST_DAYS.includes(range.name) || audience !== "people" || !schema.dimensions.includes("published_at"))
-    return { pages: { ...pages, limitPerSite: CANDIDATES, limit: CANDIDATES * MAX_SITES } };
+  if (!asksForStories(scope)) return { pages: { ...pages, limitPerSite: CANDIDATES, limit: CANDIDATES * MAX_SITES } };
   const stories = withFilters(pages, { dimension: "published_at", notIn: [""] });
   return { pages: { ...pages, limitPerSite: 1 }, stories: { ...stories, limitPerSite: 1 } };
 }
@@ -69,13 +71,22 @@ export function readDetails(
 ): (site: string) => SiteDetails {
   const count = countOf(scope);
   const [readers, standings, conversions] = [active, usual, ifComplete(goal)].map(bySite);
-  const candidates = groupRows([pages, stories].flatMap(entries), (row) => text(row, "site"));
+  const viewed = (answer: Answer | undefined) => {
+    const rows = bySite(answer);
+    return (site: string) => (rows.get(site) ?? []).filter((row) => row[count]).map(readPage);
+  };
+  const [pagesOf, storiesOf] = [viewed(pages), viewed(stories)];
+  const knowsStories = !asksForStories(scope) || ifComplete(stories) !== undefined;
   return (site) => ({
     readers: active ? (number(readers?.get(site)?.[0]?.[readingMeasure(scope.schema)]) ?? 0) : null,
     standing: readStanding(standings?.get(site)?.[0], count),
     reason: usual?.facts?.why.find((why) => why.site === site),
     conversions: number(conversions?.get(site)?.[0]?.[CONVERSIONS]),
-    story: topStory((candidates.get(site) ?? []).filter((row) => row[count])),
+    story:
+      pagesOf(site).find(({ published }) => published !== undefined) ??
+      storiesOf(site)[0] ??
+      // A site without stories, such as a shop, has its first page after the homepage.
+      (knowsStories ? pagesOf(site)[0] : undefined),
   });
 }
 
@@ -83,8 +94,6 @@ function bySite(answer: Answer | undefined): Map<string, Entry[]> {
   return groupRows(entries(answer), (row) => text(row, "site"));
 }
 
-/** A site without stories, such as a shop, has its first page after the homepage. */
-function topStory(rows: Entry[]): (Page & Byline) | undefined {
-  const pages = rows.map((row) => ({ ...pageOf(row), ...readByline(row) }));
-  return pages.find(({ published }) => published !== undefined) ?? pages[0];
+function readPage(row: Entry): Page & Byline {
+  return { ...pageOf(row), ...readByline(row) };
 }
