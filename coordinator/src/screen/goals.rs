@@ -45,6 +45,8 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
     }
     let goals = asker.once(&format!("goals of {sites:?}"), fetch_goals(asker, &sites)).await?;
     let mut parts = asked.parts(&goals, asker.schema())?;
+    let has_one_name =
+        parts.iter().map(|part| part.goal.name.to_lowercase()).collect::<BTreeSet<_>>().len() == 1;
     // Each part takes a query. An empty answer still needs one, for its columns and facts.
     let may_have_rows =
         |part: &GoalPart<'_>| listed_sites(&part.sites).any(|site| sites::passes(site, query));
@@ -82,7 +84,7 @@ pub(super) async fn answer(asker: &Asker, plan: &Plan) -> Result<v1::Answer, Ans
             }
         }
     }
-    if parts.iter().all(|part| part.goal.name.to_lowercase() == goal.name.to_lowercase()) {
+    if has_one_name {
         answer.facts.get_or_insert_default().goal.clone_from(&goal.name);
     }
     let bytes = answer.rows.len() * answer.columns.len() * VALUE_BYTES;
