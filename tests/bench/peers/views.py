@@ -10,7 +10,7 @@ import time
 import urllib.request
 from typing import NamedTuple
 
-from bench.measure import cpu_seconds, number, print_table, report, until_idle
+from bench.measure import cpu_seconds, number, print_table, report
 from bench.peers import events, year, year_events
 from bench.peers import views_clickhouse as sql
 from bench.peers.node import NodeProcess
@@ -71,7 +71,7 @@ def store(program: pathlib.Path, folder: pathlib.Path, count: int, end: int) -> 
     report(year.compact(program, folder, count, end))
     year.load_into_page_cache(folder / "data" / "history")
     with contextlib.closing(NodeProcess(program, folder)) as node:
-        until_idle(node.pid, 1)
+        year.until_idle(node, 1)
         report(f"Start of a node: {number(cpu_seconds(node.pid))} CPU-seconds.")
         goal = json.dumps({"name": "Subscriptions", "kind": "subscribe"}).encode()
         urllib.request.urlopen(f"http://127.0.0.1:{node.coordinator.port}/v1/goals?site={SITE}", goal).close()
@@ -85,11 +85,11 @@ def open_view(program: pathlib.Path, folder: pathlib.Path, view: View) -> str:
 
 
 def open_tab(node: NodeProcess, address: str) -> str:
-    until_idle(node.pid, 0.5)
+    year.until_idle(node, 0.5)
     before = cpu_seconds(node.pid)
     command = ["node", "open-view.mjs", f"http://127.0.0.1:{node.coordinator.port}/?site={SITE}&{address}"]
     with subprocess.Popen(command, cwd=BROWSER_TESTS, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as browser:
         if browser.stdout and browser.stdout.readline():
-            until_idle(node.pid, 1)
+            year.until_idle(node, 1)
         milliseconds = browser.communicate()[0]
     return f"{number(cpu_seconds(node.pid) - before)} ({number(float(milliseconds) / 1000)})" if milliseconds else "incomplete"

@@ -1,6 +1,7 @@
 """Questions about 30 days and about a year of one site: Tidemark cold and warm, from a disk and from a distant store, beside the others."""
 
 import contextlib
+import math
 import os
 import pathlib
 import shutil
@@ -12,7 +13,7 @@ from collections.abc import Callable, Iterable
 
 import pyarrow as pa
 
-from bench.measure import cpu_seconds, number, report, until_idle
+from bench.measure import cpu_seconds, number, report
 from bench.peers import events, year_events
 from bench.peers.blocks import BlockMaker, unpack
 from bench.peers.clickhouse import ClickHouse, convert
@@ -90,7 +91,7 @@ def compact(program: pathlib.Path, folder: pathlib.Path, count: int, end: int) -
     """Lets a node compact the events. Returns a text about the costs."""
     report("compacting days and months")
     with contextlib.closing(NodeProcess(program, folder, ["--compact-after", "0s"])) as node:
-        until_idle(node.pid, 3)
+        until_idle(node, 3)
         cpu_us = cpu_seconds(node.pid) * 1e6 / count
         status = pathlib.Path(f"/proc/{node.pid}/status").read_text().splitlines()
         peak_mb = next(int(line.split()[1]) for line in status if line.startswith("VmHWM:")) // 1024
@@ -104,6 +105,14 @@ def compact(program: pathlib.Path, folder: pathlib.Path, count: int, end: int) -
         f"Compaction into days and months: {cpu_us:.2f} µs of CPU per event, {peak_mb} MB at most. "
         f"Bytes per event: {month:.1f} in months; in the last {RAW_DAYS} days {cold:.1f} in cold tables and {raw:.1f} in tables."
     )
+
+
+def until_idle(node: NodeProcess, seconds: float) -> None:
+    """Waits until the node uses next to no CPU for this long."""
+    before = -math.inf
+    while (now := cpu_seconds(node.pid)) - before > seconds / 10:
+        before = now
+        time.sleep(seconds)
 
 
 def timed(ask: Callable[[Question], Answer], question: Question) -> tuple[Answer, str]:
@@ -121,7 +130,7 @@ def ask_tidemark(program: pathlib.Path, beside: pathlib.Path | None, run: pathli
 
     def first_answers(node: NodeProcess, question: Question) -> tuple[Answer, str]:
         with contextlib.closing(node):
-            until_idle(node.pid, 1)
+            until_idle(node, 1)
             return timed(lambda asked: node.ask_between(asked, asked.since, end), question)
 
     local, distant, other = [], [], []
@@ -145,7 +154,7 @@ def ask_running_node(program: pathlib.Path, run: pathlib.Path, end: int) -> dict
     """Asks one node all questions in turn, with the files in the page cache, as the other systems are asked."""
     load_into_page_cache(run / "tidemark" / "data" / "history")
     with contextlib.closing(NodeProcess(program, run / "tidemark", ["--query-timeout", "60s"])) as node:
-        until_idle(node.pid, 1)
+        until_idle(node, 1)
         return {"running": [timed(lambda asked: node.ask_between(asked, asked.since, end), question) for question in questions(end)]}
 
 
